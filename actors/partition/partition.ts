@@ -13,7 +13,7 @@ import { PartitionLog, type Tools } from '../../src/core/log/partition/partition
 import { readableBytes } from '../../src/core/log/partition/reading.ts';
 import { finishRecovery } from '../../src/core/log/partition/replay.ts';
 import { Producers } from '../../src/core/log/producers/producers.ts';
-import { unreachable } from '../../src/model/assert.ts';
+import { assert, unreachable } from '../../src/model/assert.ts';
 import { isPinned, isRestoring, restoreRefusal } from '../../src/model/backup.ts';
 import { readProducerId } from '../../src/model/batch.ts';
 import { isBrokerProducer } from '../../src/model/broker-producer.ts';
@@ -60,11 +60,6 @@ type Inbox =
   | Drain
   | Continuation;
 
-/**
- * A `surplus` partition found its shard full: it refuses its requests and stops, unless the journal needs it.
- * Requests are queued during `starting` (recovery) and `listing` (indexing the batches that recovery found in
- * segments), and served when `ready`. `draining` is a clean shutdown; `gone` means that the topic was deleted.
- */
 type State = 'surplus' | 'starting' | 'listing' | 'ready' | 'draining' | 'gone';
 
 /** Maximum requests queued during startup. Further requests get UNAVAILABLE. */
@@ -84,6 +79,32 @@ export const PARTITION_DRAIN_RESTARTS = 3;
 /** After this long, a stopping partition leaves its durable batches in the journal, from which the next start replays them. */
 const DRAIN_FLUSH_MS_MAX = 6_000;
 
+/**
+ * Opens one partition's log, routes each message to the part that handles it, and drives the parts. Appends belong to
+ * `PartitionAppends`, reads to `ReadHandler`, flushes to `Flushing` and `PartitionWriter`, retention and compaction to
+ * `PartitionMaintenance`, and leadership to `PartitionReplica`. A request passes `#request` (the actor's state), in a cluster
+ * the replica's `admit` (its role), and then `#serve` (refusals that depend on the topic or the node). The parts leave
+ * follow-up work to `#advance`, which runs whenever a disk operation ends, and after each turn that did more than send
+ * batches to the journal.
+ *
+ * States:
+ * - `surplus`: the shard has no room for another partition. The actor refuses its requests and stops after the turn, unless
+ *   a message in `NEEDED_FOR` opens it. Internal logs and replicas skip this state.
+ * - `starting`: waits for the topic's settings, and then recovers the log. Requests are queued.
+ * - `listing`: the parts exist, and index the batches that recovery left on disk or moved. Requests are still queued.
+ * - `ready`: serves the queued requests in order, and then new ones.
+ * - `draining`: follows `ready` at shutdown. Refuses writes, flushes the log, marks the manifest clean and stops.
+ * - `gone`: the topic was deleted, which can happen in any state. Refuses requests, deletes the directory and stops.
+ *
+ * The actor never returns to an earlier state. If the journal terminates or a segment fails, it crashes and recovers anew.
+ *
+ * Invariants:
+ * - The parts exist from `listing` on, and the replica of a cluster node from `ready` on. Each is created once.
+ * - No request is served before `ready`, and none stays in the startup queue after that.
+ * - `highWatermark <= stored <= logEndOffset` and `durable <= stored`. On a standalone node, `highWatermark` equals `stored`.
+ * - The journal is told to discard batches only when they are in segments, packs or a checkpoint, or have been
+ *   truncated or deleted. `JournalClaim` sends those reports.
+ */
 class PartitionActor implements Actor<Inbox>, AppendEvents {
   readonly #context: Context<Inbox>;
   readonly #partition: PartitionId;
@@ -109,6 +130,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   /** The topic is deleted, and kept for undo. */
   #isKept = false;
   #drainRequested = false;
+  /** `DRAIN_FLUSH_MS_MAX` has passed since the request to drain. */
   #isDrainLate = false;
   /** After a crash, shutdown waits for recovery: acknowledged batches may not be durable yet. */
   #mustRecover = false;
@@ -248,6 +270,26 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     if (this.#recovery !== null) this.#init.producers.note(this.#partition, this.#recovery.producers.producers);
   }
 
+  checkInvariants(): void {
+    const state = this.#state;
+    const isServing = state === 'ready' || state === 'draining';
+    const isOpening = state === 'starting' || state === 'listing';
+    assert(isOpening || this.#startupQueue.length === 0, 'requests are queued only while the log is being opened');
+    if (state === 'gone') return;
+    assert((this.#parts !== null) === (isServing || state === 'listing'), 'the parts exist once the log is recovered');
+    assert((this.#replica !== null) === (isServing && this.#replication !== null), 'a replica runs once it is ready');
+    if (this.#parts === null) return;
+    const { log, appends, flushing, writer } = this.#parts;
+    assert(log.stored <= log.logEndOffset, 'the stored offset must not pass the log end offset');
+    assert(log.durable <= log.stored, 'a durable batch counts as stored');
+    assert(log.highWatermark <= log.stored, 'only batches that this node has stored are visible');
+    assert(log.replicated || log.highWatermark === log.stored, 'a standalone log commits a batch by storing it');
+    appends.checkInvariants();
+    flushing.checkInvariants();
+    writer.checkInvariants();
+    this.#replica?.checkInvariants();
+  }
+
   stopped(): void {
     this.#replication?.stopped(this.#state === 'gone');
     if (this.#log?.inMemory === true && this.#state !== 'gone')
@@ -373,6 +415,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   }
 
   #ready(log: PartitionLog, manifest: Manifest | null, producers: Producers, flushTo = 0): void {
+    assert(this.#parts === null, 'a partition must create its parts only once');
     this.#recovery = null;
     this.#state = 'listing';
     producers.clock = this.#init.producers.clock;
@@ -543,6 +586,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   }
 
   #serve({ log, producers, appends, reads, maintenance }: Parts, message: PartitionRequest, from: Address): void {
+    assert(this.#state !== 'listing', 'no request is served before the recovered batches are indexed');
     const refusal =
       (this.#isKept ? this.#keptRefusal(message) : null) ??
       this.#restoreRefusal(message) ??

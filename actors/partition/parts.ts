@@ -57,4 +57,5 @@ export interface RunningReplica {
   /** Returns true once the uncommitted batches no longer depend on the journal. */
   saveTail(): boolean;
   inspect(): object;
+  checkInvariants(): void;
 }

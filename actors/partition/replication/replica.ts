@@ -6,6 +6,7 @@ import { Producers } from '../../../src/core/log/producers/producers.ts';
 import type { Leader } from '../../../src/core/replication/leader.ts';
 import { TICK_MS } from '../../../src/core/replication/progress.ts';
 import { Replica } from '../../../src/core/replication/replica.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { epochRefusal, NO_EPOCHS } from '../../../src/model/epoch-history.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
@@ -48,6 +49,31 @@ const EMPTY: LogOrigin = {
   producers: new Producers().snapshot(id(0)),
 };
 
+/**
+ * Connects an open partition to the replication protocol, whose rules R1 to R11 are in docs/contributing/replication.md.
+ * The state machine in src/core/replication elects nothing itself: the controller names the leader and the epoch, and the
+ * machine recovers, copies and commits. It changes the log through `PartitionStore`. `LeaderRequests` decides when a leader
+ * serves or acknowledges a request, and `PartitionRepair` replaces damaged batches. This class owns the changes of role, the
+ * timers, the mark that reveals lost data at the next start, and the requests to the controller.
+ *
+ * For each message, the partition actor first calls {@link refresh} to apply new metadata. It then passes a client's request to
+ * {@link admit} or a peer's message to {@link receive}, and calls {@link advance} after the turn.
+ *
+ * States:
+ * - Lost data (`#loss`): found at the start. The replica takes no role and reports the loss, until the metadata of a later
+ *   epoch distrusts it or no longer assigns it (R9). It then drops its uncommitted batches.
+ * - No role: there is no leader, the node is not registered or not assigned, or it needs a new epoch to lead again (R6).
+ * - Follower: copies the leader's log, serves follower reads, and refuses writes with NOT_LEADER.
+ * - Leader (`#requests`): holds requests while it recovers the log, and then serves them.
+ * - Closed (`#closed`): final. The partition is stopping, deleted, or about to restart with a discarded log.
+ *
+ * Invariants:
+ * - The replica never acts on an older epoch than its shard's metadata has (R1), and a leader appends in its own epoch.
+ * - `#requests` exists exactly while the machine leads, and belongs to that leader. When an epoch ends, its waiting appends
+ *   are rejected, and the requests that it has not served are admitted again.
+ * - A replica that is closed or has an unaccounted loss neither leads nor follows, so it counts in no quorum.
+ * - The mark never claims more than is durable under its checkpoint number, or the next start would report a false loss.
+ */
 export class PartitionReplica implements RunningReplica {
   readonly #context: Context<Continuation>;
   readonly #parts: Parts;
@@ -60,22 +86,27 @@ export class PartitionReplica implements RunningReplica {
   readonly #repair: PartitionRepair;
   readonly #ticker: FirstDeadline;
   readonly #announcer: FirstDeadline;
+  /** How far the log is known to be on disk. The replica manager saves it outside the partition's files; see marks.ts. */
   readonly #mark: Mark = { ...NO_MARK };
+  /** The topic's own settings. The log's may have a stricter durability; see {@link configure}. */
   #topicSettings: TopicSettings;
   /** The metadata that `#placement` was taken from. */
   #seen: ClusterInfo | null = null;
   #placement: PartitionPlacement | undefined;
   #requests: LeaderRequests | null = null;
+  /** The manager's requests to be told when a node has stored the log up to `goal`, its end at the first check. */
   #catchUps: { readonly request: number; readonly node: NodeId; goal: number | null }[] = [];
   /** R9: set from the discovery of a loss until the metadata accounts for it. `epoch` is the first one seen since. */
   #loss: { epoch: number | null } | null = null;
   /** The uncommitted batches are damaged, and the next checkpoint drops them. */
   #dropsTail = false;
+  /** The fault with which a closed replica refuses requests. */
   #closed: Fault | null = null;
   /** What the next incarnation starts from, once the log has been discarded. */
   #origin: LogOrigin | null = null;
   /** The high watermark, and since when the log has been waiting for it to rise. */
   #uncommitted: { readonly from: number; readonly since: number } | null = null;
+  /** Consecutive ticks in which this leader could not store its batches. */
   #failedTicks = 0;
   #notedInboxBytes = 0;
   #isUsed = false;
@@ -138,6 +169,22 @@ export class PartitionReplica implements RunningReplica {
     if (leader === null) return { role: isFollowing ? 'follower' : 'none', epoch };
     const stored = Object.fromEntries(leader.placement.assigned.map((node) => [node, leader.storedBy(node)]));
     return { role: leader.isServing ? 'leader' : 'recovering', epoch, stored };
+  }
+
+  checkInvariants(): void {
+    const { leader, isFollowing } = this.#machine;
+    const { log } = this.#parts;
+    assert((this.#requests?.leader ?? null) === leader, 'requests must go to the leader of the current epoch');
+    assert(leader === null || !isFollowing, 'a replica must not lead and follow at once');
+    assert(leader === null || this.#placement?.group.leader === this.#context.node, 'only the named leader leads');
+    assert(
+      (this.#closed === null && this.#loss === null) || (leader === null && !isFollowing),
+      'a replica that is closed or has lost data must have no role',
+    );
+    assert(
+      this.#mark.checkpoint !== log.checkpoint || this.#mark.durable <= log.durable,
+      'the mark must not claim more than is durable',
+    );
   }
 
   // ---- metadata
@@ -230,6 +277,10 @@ export class PartitionReplica implements RunningReplica {
 
   admit(message: PartitionRequest, from: Address): void {
     const { type, leaderEpoch } = message;
+    assert(
+      this.#requests === null || this.#requests.leader.epoch === this.#parts.log.epoch,
+      'a leader must append in its own epoch',
+    );
     const wrongEpoch = epochRefusal(leaderEpoch, this.#placement?.epoch);
     this.#isUsed ||= type !== 'scrub';
     if (type === 'scrub' || type === 'taken') this.#handler.serve(message, from);

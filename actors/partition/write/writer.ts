@@ -1,8 +1,4 @@
-/**
- * Performs a partition's disk writes: segments, indexes, the manifest and producer snapshots. Also deletes obsolete
- * segments. src/core/log/partition/flushing.ts decides the order. At most one segment write and one sync, index or manifest
- * operation are in flight.
- */
+/** Performs a partition's disk writes: segments, indexes, the manifest and producer snapshots. */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile, OpenOptions } from '../../../runtime/ports.ts';
 import {
@@ -19,6 +15,7 @@ import type { PartitionLog } from '../../../src/core/log/partition/partition-log
 import { awaitsSeal } from '../../../src/core/log/partition/retention.ts';
 import { isSealed, type Segment } from '../../../src/core/log/partition/segment.ts';
 import type { Producers } from '../../../src/core/log/producers/producers.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { CATALOG_PARTITION, FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
@@ -61,6 +58,31 @@ const SNAPSHOT_PRODUCERS_FREE = 16;
 const SNAPSHOT_LAG_BYTES_EACH = 4 * KIB;
 const SNAPSHOT_LAG_BYTES_MAX = 8 * MIB;
 
+/**
+ * Performs the disk operations that `Flushing` plans, and owns the files that they need. `Flushing` decides what is written
+ * and in which order. This class decides when an operation may start, how a file is opened, and what follows an I/O error.
+ *
+ * The partition actor calls {@link pump}, which starts the next segment write and the next metadata operation (an fsync, an
+ * index write or a manifest write). When one ends, its result goes to `Flushing`, and `progressed` makes the actor pump again.
+ * Background work first needs one of the shard's flush slots (`#slot`: `none`, `awaited` if all are taken, then `held`), and
+ * pauses between segment writes. Direct batches need no slot and no pause, because producers wait for them.
+ *
+ * After most errors, the writer backs off and tries again. A failed segment write or fsync is also reported to
+ * `PartitionAppends.abandon`, and makes a standalone log give the segment up: it is sealed at its last fsync, and the actor
+ * restarts to replay the rest from the journal. The segment is written again instead if the disk is only full, if the log is
+ * a replica, or if the segment has acknowledged direct batches that are not durable.
+ *
+ * Invariants:
+ * - At most one segment write and one metadata operation are in flight. Producer snapshots run beside them.
+ * - A flush slot is held only while an operation is in flight, and {@link closeFiles} closes nothing during one.
+ * - No segment write starts while the manifest on disk records a clean shutdown.
+ * - A failed fsync is never just repeated, because it may have dropped the dirty pages. The bytes are written again first.
+ * - A new file's directory entry is durable before the manifest lists its segment. A segment's files are deleted only after a
+ *   manifest without that segment is durable.
+ * - A producer snapshot covers only indexed batches.
+ * - The writer does not restart the actor while memory has the only copy of acknowledged batches.
+ * - An in-memory log has no segment or index files.
+ */
 export class PartitionWriter {
   readonly #context: Context<Continuation>;
   readonly #log: PartitionLog;
@@ -72,16 +94,20 @@ export class PartitionWriter {
   readonly #pauses: FlushPauses;
   readonly #slots: FlushSlots;
   #slot: 'none' | 'awaited' | 'held' = 'none';
+  /** A segment write is in flight. */
   #isWriting = false;
-  #isSyncing = false;
+  /** An fsync, an index write or a manifest write is in flight. */
+  #isInMetadataWork = false;
   #backingOff = false;
   /** Deadline of the next fsync for `interval` durability. */
   readonly #syncDeadline: FirstDeadline;
-  #folder = false;
+  /** The partition's directory is known to be durable. */
+  #hasFolder = false;
   /** Segments whose directory entries are durable. */
   readonly #named = new WeakSet<Segment>();
   /** The newest segments' files, open while they are in use. */
   readonly #files = new Map<string, OpenFile>();
+  /** The indexed offset at this incarnation's last producer snapshot, or -1. */
   #snapshotTo = -1;
   /** The log's size when this incarnation last wrote the producer snapshot. */
   #snapshotLogBytes = Number.NEGATIVE_INFINITY;
@@ -110,7 +136,7 @@ export class PartitionWriter {
   }
 
   get idle(): boolean {
-    return !this.#isWriting && !this.#isSyncing && this.#spare.idle;
+    return !this.#isWriting && !this.#isInMetadataWork && this.#spare.idle;
   }
 
   /** Disables flush throttling for shutdown. */
@@ -121,10 +147,10 @@ export class PartitionWriter {
   /** Starts the next operations, if any are ready. */
   pump(): void {
     if (!this.#flushing.isIdle && this.#mayStart()) {
-      if (!this.#backingOff && !this.#isSyncing) this.#startSync();
+      if (!this.#backingOff && !this.#isInMetadataWork) this.#startMetadataWork();
       if (!this.#backingOff && !this.#isWriting) this.#startWrite();
     }
-    if (this.#slot === 'held' && !this.#isWriting && !this.#isSyncing) this.#leaveSlot();
+    if (this.#slot === 'held' && !this.#isWriting && !this.#isInMetadataWork) this.#leaveSlot();
   }
 
   /** Internal logs and the batches that producers wait for need no slot. */
@@ -165,16 +191,17 @@ export class PartitionWriter {
     return this.#log.cacheBytesMax < KEEP_OPEN_CACHE_BYTES_MIN;
   }
 
-  #startSync(): void {
+  #startMetadataWork(): void {
     if (this.#flushing.over && this.#log.segments.length > 0) {
       if (this.#hasOnlyCopy) return;
       throw new Error('a segment has failed and was sealed');
     }
     const work = this.#flushing.nextMetadataWork();
     if (work === null) return;
-    this.#isSyncing = true;
+    this.#isInMetadataWork = true;
     this.#perform(work, (error) => {
-      this.#isSyncing = false;
+      assert(this.#isInMetadataWork, 'a metadata operation must end only once');
+      this.#isInMetadataWork = false;
       this.#ended(work, error);
     });
   }
@@ -184,8 +211,8 @@ export class PartitionWriter {
    * stored again.
    */
   get #hasOnlyCopy(): boolean {
-    const { highWatermark: committed, durable, journalWritten } = this.#log;
-    return committed > Math.max(durable, journalWritten);
+    const { highWatermark, durable, journalWritten } = this.#log;
+    return highWatermark > Math.max(durable, journalWritten);
   }
 
   #startWrite(): void {
@@ -195,6 +222,7 @@ export class PartitionWriter {
     if (work === null) return;
     this.#isWriting = true;
     this.#perform(work, (error) => {
+      assert(this.#isWriting, 'a segment write must end only once');
       this.#isWriting = false;
       if (!isWaitedFor) this.#pauses.begin();
       this.#ended(work, error);
@@ -221,17 +249,17 @@ export class PartitionWriter {
       if (this.#hasOnlyCopy) return;
       throw new Error(`after a failed segment the manifest could not be written: ${error.message}`);
     }
-    const ofSegment = work.kind === 'segment' || work.kind === 'sync';
+    const isSegmentFailure = work.kind === 'segment' || work.kind === 'sync';
     // Sealing the segment would drop the batches that a replica has acknowledged but cannot index yet.
-    const owed = ofSegment && (this.#log.replicated || this.#log.hasUnsyncedAcks(work.segment));
-    if (ofSegment && error.code !== 'ENOSPC' && !owed) this.#flushing.fail(work.segment);
+    const mustRewrite = isSegmentFailure && (this.#log.replicated || this.#log.hasUnsyncedAcks(work.segment));
+    if (isSegmentFailure && error.code !== 'ENOSPC' && !mustRewrite) this.#flushing.fail(work.segment);
     else {
       // A failed fsync may drop dirty pages and a second fsync would still succeed, so write the data again.
-      if (owed || work.kind === 'sync') this.#flushing.again(work.segment);
+      if (mustRewrite || work.kind === 'sync') this.#flushing.again(work.segment);
       if (work.kind === 'manifest') this.#flushing.manifestFailed(work);
       this.#backOff();
     }
-    if (ofSegment) this.#events.failed(error);
+    if (isSegmentFailure) this.#events.failed(error);
   }
 
   #backOff(): void {
@@ -264,6 +292,7 @@ export class PartitionWriter {
 
   /** Pins the buffers until the write completes, even if their chunks are evicted. */
   #writeSegment(work: Work & { kind: 'segment' }, done: OnDisk): void {
+    assert(!this.#flushing.clean, 'a segment must not be written while the manifest records a clean shutdown');
     const holds = work.memories.map((memory) => memory.retain());
     this.#context.count(
       'segment_bytes',
@@ -376,7 +405,7 @@ export class PartitionWriter {
 
   /** Creates the partition's directory and makes it durable, once. */
   #makeFolder(done: OnDisk): void {
-    if (this.#folder) {
+    if (this.#hasFolder) {
       done(null);
       return;
     }
@@ -392,7 +421,7 @@ export class PartitionWriter {
   #syncParentFolder(done: OnDisk): void {
     this.#context.disk.syncFolder(PARTITIONS_FOLDER, (error) =>
       resume(() => {
-        this.#folder = error === null;
+        this.#hasFolder = error === null;
         done(error);
       }),
     );
@@ -507,11 +536,19 @@ export class PartitionWriter {
 
   /** Closes all files. Returns false if they are in use and the caller should retry. */
   closeFiles(): boolean {
-    if (this.#isWriting || this.#isSyncing || this.#syncDeadline.isSet || !this.#producersFile.idle) return false;
+    if (this.#isWriting || this.#isInMetadataWork || this.#syncDeadline.isSet || !this.#producersFile.idle)
+      return false;
     this.#producersFile.close();
     for (const { file } of this.#files.values()) this.#context.disk.close(file, IGNORE_RESULT);
     this.#files.clear();
     return true;
+  }
+
+  checkInvariants(): void {
+    const isBusy = this.#isWriting || this.#isInMetadataWork;
+    assert(this.#slot !== 'held' || isBusy, 'a flush slot must be passed on when no operation is in flight');
+    assert(this.#snapshotTo <= this.#log.indexedTo(), 'a producer snapshot must cover only indexed batches');
+    assert(!this.#log.inMemory || (!isBusy && this.#files.size === 0), 'an in-memory log must not write segments');
   }
 }
 

@@ -1,10 +1,4 @@
-/**
- * Plans a partition's disk operations. One segment write and one metadata operation (fsync, index or manifest) may be
- * in flight at a time.
- *
- * Crash safety depends on this order: write the segment, fsync it, write and fsync the index, update the manifest. Only
- * then may the journal drop the data.
- */
+/** Plans the disk operations that move a partition's batches from memory to its segments. */
 
 import { assert } from '../../../model/assert.ts';
 import { join } from '../../../model/copy.ts';
@@ -60,11 +54,35 @@ export type Work =
       readonly remove: readonly Segment[];
     };
 
+/**
+ * Decides what a partition writes next. It does no I/O: `PartitionWriter` asks for one segment write ({@link nextWrite}) and
+ * one metadata operation ({@link nextMetadataWork}) at a time, performs them, and reports each success to {@link done}.
+ *
+ * Batches normally stay in memory and in the journal. A segment is flushed when a caller asks for it with {@link want}, when
+ * it has rolled, or when too many of its written bytes are not indexed. A direct batch is written at once, since the journal
+ * has only its index entry. Crash safety depends on the order of a flush: write the segment, fsync it, write and fsync the
+ * index, and update the manifest if the segment is new or sealed. Only then is {@link reached} true, and the journal may
+ * discard the batches.
+ *
+ * After an I/O error, the writer calls {@link again} to write a segment's unsynced bytes anew, or {@link fail} to give the
+ * segment up. A failed log writes no more batches: it indexes what is fsynced, seals the segment there, and is {@link over}.
+ *
+ * Invariants:
+ * - In each segment, `synced <= written <= bytes`.
+ * - Only committed and fsynced batches are indexed, and in offset order. An indexed batch is therefore never truncated,
+ *   whereas one that is only written may be.
+ * - A batch that is neither indexed nor packed is in memory, unless it is below the log start offset: recovery may skip those.
+ * - The manifest describes only indexed batches, and at most one manifest write is in flight.
+ * - The manifest's `clean` flag is cleared on disk before a segment is written.
+ * - A segment that awaits deletion has left the log, and a manifest without it is due.
+ * - A segment write or fsync of an earlier write epoch or attempt is ignored, because its bytes may have been replaced.
+ */
 export class Flushing {
   readonly #log: PartitionLog;
   readonly #budget: UnindexedBudget;
   /** Offset up to which committed data should be flushed. */
   #wanted = 0;
+  /** The log has changed since the last manifest was issued, or that manifest could not be written. */
   #manifestDue = false;
   #manifestInFlight = false;
   /** The `clean` flag of the manifest on disk. */
@@ -73,6 +91,7 @@ export class Flushing {
   #cleanWanted = false;
   /** The last epoch in the manifest that was last issued. */
   #listedEpoch: number;
+  /** Segments whose files are deleted after the next manifest write. */
   #removed: Segment[] = [];
   /** Segments whose flush interval has elapsed. */
   #due: Segment[] = [];
@@ -348,6 +367,7 @@ export class Flushing {
   }
 
   #manifest(clean: boolean): Work {
+    assert(!this.#manifestInFlight, 'only one manifest write may be in flight');
     this.#manifestDue = false;
     this.#manifestInFlight = true;
     const remove = this.#removed;
@@ -433,12 +453,37 @@ export class Flushing {
   }
 
   #markIndexed(segment: Segment, indexed: number, indexedTo: Offset): void {
+    assert(indexed > segment.indexed, 'an index write must extend the index');
     const isNew = segment.indexed === 0;
     segment.indexed = indexed;
     segment.indexedTo = indexedTo;
     segment.created = true;
     if (isNew || isSealed(segment) || this.#hasUnlistedEpoch) this.#manifestDue = true;
     this.#log.advanceHighWatermark();
+  }
+
+  checkInvariants(): void {
+    const log = this.#log;
+    if (log.inMemory) return;
+    const flushedTo = log.flushedTo();
+    assert(flushedTo <= log.highWatermark, 'only committed batches may be indexed or packed');
+    assert(
+      (log.chunks[0]?.first ?? log.logEndOffset) <= Math.max(flushedTo, log.logStartOffset),
+      'a batch must stay in memory until it is flushed or deleted',
+    );
+    const firstUnindexed = this.#firstUnindexed();
+    for (const { base, indexed, synced, written, bytes } of log.unsealed()) {
+      assert(synced <= written && written <= bytes, 'bytes must be appended, written and fsynced in that order');
+      assert(indexed === 0 || base <= (firstUnindexed?.base ?? base), 'segments must be indexed in offset order');
+    }
+    for (const chunk of log.chunks) {
+      const indexed = chunk.indexOf(chunk.segment.indexedTo);
+      assert(indexed === 0 || chunk.endAt(indexed - 1) <= chunk.segment.synced, 'only fsynced batches may be indexed');
+    }
+    if (!this.hasRemovals) return;
+    const removed = new Set(this.#removed);
+    assert(this.#manifestDue, 'a removed segment needs a new manifest');
+    assert(!log.segments.some((segment) => removed.has(segment)), 'a segment must leave the log before it is deleted');
   }
 }
 
