@@ -190,6 +190,10 @@ class JournalActor implements Actor<Inbox> {
     return leftMs > 0;
   }
 
+  checkInvariants(): void {
+    this.#journal?.checkInvariants();
+  }
+
   inspect(): unknown {
     return {
       files: this.#journal?.files.names ?? [],

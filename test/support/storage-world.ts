@@ -26,6 +26,7 @@ import { PACK_LIMITS, type PackLimits } from '../../src/core/log/journal/pack-se
 import { FlushPace } from '../../src/core/log/partition/flush-pace.ts';
 import { PartitionMemory } from '../../src/core/log/partition-memory.ts';
 import { ShardProducers } from '../../src/core/log/producers/shard-producers.ts';
+import { AssertionError } from '../../src/model/assert.ts';
 import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
 import { BatchBuilder, type BatchOptions } from '../../src/model/batch-builder.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../src/model/ids.ts';
@@ -47,6 +48,8 @@ export interface StorageOptions {
   readonly init?: Partial<StorageInit>;
   readonly packs?: Partial<PackLimits>;
   readonly makeJournal?: typeof makeJournal;
+  /** Runs the actors' costly assertions, and fails the test at any broken assertion instead of restarting the actor. */
+  readonly checksInvariants?: boolean;
 }
 
 /** Builds a batch of records with these values. */
@@ -94,7 +97,7 @@ export class StorageWorld {
     // Disable time retention, because test records have old timestamps.
     this.settings = { ...TOPIC_DEFAULTS, retentionMs: -1, ...options.settings };
     const jobs = { scanSegment, noteSegmentKeys, filterSegment, findTime };
-    this.world = new World({ seed: options.seed ?? 1, jobs });
+    this.world = new World({ seed: options.seed ?? 1, jobs, checksInvariants: options.checksInvariants ?? false });
     this.start(options.shards ?? 1);
   }
 
@@ -102,6 +105,7 @@ export class StorageWorld {
   #logger(): Logger {
     const keep = (fields: Readonly<Record<string, unknown>>, message: string): void => {
       const { error } = fields;
+      if (this.#options.checksInvariants && error instanceof AssertionError) throw error;
       this.logged.push(`${message} ${JSON.stringify(fields)} ${error instanceof Error ? error.stack : ''}`);
     };
     return { debug: () => {}, info: () => {}, warn: keep, error: keep };

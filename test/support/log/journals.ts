@@ -63,6 +63,7 @@ export function synced(journal: Journal<string>, error: JournalError | null): vo
 }
 
 export function take(journal: Journal<string>): Effect[] {
+  journal.checkInvariants();
   return journal.outbox.splice(0);
 }
 export const kinds = (effects: readonly Effect[]): string[] => effects.map((effect) => effect.kind);

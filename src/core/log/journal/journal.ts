@@ -1,11 +1,4 @@
-/**
- * State machine of a shard's journal, a write-ahead log with group commit. Batches that arrive during a write form the
- * next write group, so all partitions share one write and one fsync. It decides when to write, sync, switch files and
- * flush partitions, and emits effects instead of doing I/O. `Client` is the address type for responses.
- *
- * While all batches need an fsync, each group is one synchronous write. On a shard that also gets `interval` batches, all
- * groups go to the page cache, where those batches are acknowledged, and the fsyncs run beside the writes.
- */
+/** State machine of a shard's journal, a write-ahead log with group commit. */
 import { assert } from '../../../model/assert.ts';
 import { isControl, readMarker } from '../../../model/control.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
@@ -47,6 +40,30 @@ interface RunningSync {
 const isAbortMarker = ({ body }: Pick<Store<unknown>, 'body'>): boolean =>
   body !== null && isControl(body) && readMarker(body) === 'abort';
 
+/**
+ * Decides when the journal writes, syncs, switches files and asks partitions to flush. It does no I/O: the journal actor
+ * performs the effects in {@link outbox} and reports their results. `JournalFiles` knows the files and which partitions
+ * still need them, and `JournalUnsynced` knows the batches that are not durable. `Client` is the address type for responses.
+ *
+ * A batch is queued by {@link store}, written in a numbered write group, and then durable. Batches that arrive during a
+ * write form the next group, so all partitions share one write and one fsync. While all batches need an fsync, each group is
+ * one synchronous write. On a shard that also gets `interval` batches, all groups go to the page cache, where those batches
+ * are acknowledged, and the fsyncs run beside the writes.
+ *
+ * Any failed fsync or write abandons the file, and voids the groups since the last fsync. Partitions must then send the
+ * acknowledged batches of those groups again. Writing waits for them, up to a timeout, and stores them as one atomic chain of
+ * groups. As an exception, a write outside such a chain that finds the disk full voids only the groups in flight. Either way,
+ * the write epochs of the affected partitions are fenced.
+ *
+ * Invariants:
+ * - Groups take effect in the order of their numbers. Those up to `#durableNumber` are durable, those below `#number` are
+ *   written, and the rest are in flight. `#durableNumber` only rises.
+ * - A batch is reported as durable only after a synchronous write, or an fsync that began after its write had ended.
+ * - At most one fsync runs, and it begins when no write is in flight. Only synchronous writes overlap each other.
+ * - A file is retired only when each of its groups is durable or void.
+ * - A partition's batches are queued in offset order, and none of a fenced write epoch is queued, so its log has no holes.
+ * - A partition learns of a failure only when none of its writes is in flight, because it may then reuse the offsets.
+ */
 export class Journal<Client> {
   readonly outbox: JournalEffect<Client>[] = [];
   readonly files: JournalFiles;
@@ -67,10 +84,13 @@ export class Journal<Client> {
   #syncing: RunningSync | null = null;
   /** When the acknowledged batches that no fsync covers yet must be durable. */
   #deadline = NEVER;
+  /** Until this time, all groups go through the page cache; see `CACHED_MS`. */
   #cachedUntil: number | null = null;
   /** Preparing the next file in advance failed; retry only when it is needed. */
   #prepareFailed = false;
+  /** A written group needs its fsync as soon as possible. */
   #syncWanted = false;
+  /** Writing is paused between {@link hold} and {@link release}, while a restarted partition's batches are read. */
   #holding = false;
   readonly #writeEpochs = new WriteEpochs();
   /** The latest durable offset reported by each partition. */
@@ -120,6 +140,16 @@ export class Journal<Client> {
     return this.files.empty && !this.#unsynced.anyLost;
   }
 
+  checkInvariants(): void {
+    assert(this.#durableNumber < this.#number, 'a group must be written before it is durable');
+    if (this.#syncing !== null) {
+      const { number } = this.#syncing;
+      assert(this.#durableNumber < number && number < this.#number, 'an fsync covers only written groups');
+      assert(this.#inFlight.count <= 1 && !this.#isContinued, 'only a single plain write may run beside an fsync');
+    }
+    this.#queue.checkInvariants(({ partition, era }) => this.#writeEpochs.isFenced(partition, era));
+  }
+
   /** Queues a batch for the next write group. The outcome is a `stored` or `failed` effect. */
   store(request: Store<Client>): void {
     if (this.#writeEpochs.isFenced(request.partition, request.era)) {
@@ -140,8 +170,8 @@ export class Journal<Client> {
    * Fences the partitions' write epochs. They are told only after in-flight writes settle; otherwise they could reuse
    * offsets of batches that recovery would still find.
    */
-  #refuse(all: readonly BatchOwner<Client>[], reason: Fault): void {
-    for (const owner of all) {
+  #refuse(owners: readonly BatchOwner<Client>[], reason: Fault): void {
+    for (const owner of owners) {
       this.#writeEpochs.fence(owner.partition, owner.era);
       this.#unsynced.awaitResubmission(owner.partition);
       this.#refused.push([owner, reason]);
@@ -250,6 +280,10 @@ export class Journal<Client> {
   }
 
   #retire(): void {
+    assert(
+      this.#inFlight.count === 0 && this.#durableNumber === this.#number - 1,
+      'a file is retired only when each of its groups is durable or void',
+    );
     const retired = this.files.retire(this.#number);
     if (retired === false) return;
     this.outbox.push({ kind: 'retire', ...retired });
@@ -349,6 +383,7 @@ export class Journal<Client> {
   }
 
   #sync(deadline = this.#deadline): void {
+    assert(this.#syncing === null && this.#inFlight.count === 0, 'an fsync begins only when no I/O is in flight');
     this.#syncing = { number: this.#cover(), deadline, error: null };
     this.#syncWanted = false;
     this.#deadline = NEVER;
@@ -375,6 +410,7 @@ export class Journal<Client> {
 
   /** Marks the covered groups as durable and notifies their partitions. */
   #settle(number: number): void {
+    assert(number > this.#durableNumber, 'groups must become durable in order');
     this.#durableNumber = number;
     for (const stored of this.#unsynced.settle()) this.outbox.push(stored);
     this.files.synced();

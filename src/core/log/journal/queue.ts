@@ -1,5 +1,7 @@
 /** FIFO queue of batches waiting for a journal write. */
+import { assert } from '../../../model/assert.ts';
 import { KIB } from '../../../model/limits.ts';
+import { readEntryNext } from '../format/entry.ts';
 import { groupBytes } from '../format/write-group.ts';
 import { release, type Store } from './effect.ts';
 
@@ -75,6 +77,23 @@ export class JournalQueue<Client> {
     this.together = Math.max(0, this.together - count);
     for (const request of taken) this.bytes -= bodyBytes(request);
     return taken;
+  }
+
+  checkInvariants(isFenced: (request: Store<Client>) => boolean): void {
+    const lastByPartition = new Map<number, Store<Client>>();
+    let bytes = 0;
+    for (const request of this.#waiting) {
+      const last = lastByPartition.get(request.partition);
+      assert(!isFenced(request), 'no batch of a fenced write epoch may be queued');
+      assert(
+        last?.era !== request.era || readEntryNext(last.entry, 0) < readEntryNext(request.entry, 0),
+        'the batches of a write epoch must be queued in offset order',
+      );
+      lastByPartition.set(request.partition, request);
+      bytes += bodyBytes(request);
+    }
+    assert(bytes === this.bytes, 'the size of the queue must be the sum of its batches');
+    assert(this.together <= this.length, 'an atomic chain must consist of queued batches');
   }
 
   /** Removes and releases the matching batches. */

@@ -66,7 +66,13 @@ class Run {
       journalFileBytes: this.#one([576, 800, 1_088]) * KIB,
       journalBesideBytesMin: this.#one([1, 128 * KIB]),
     };
-    this.#world = new StorageWorld({ seed, init, arenaBytes: 24 * MIB, shards: this.#one([1, 1, 2]) });
+    this.#world = new StorageWorld({
+      seed,
+      init,
+      arenaBytes: 24 * MIB,
+      shards: this.#one([1, 1, 2]),
+      checksInvariants: true,
+    });
     for (const partition of PARTITIONS) {
       const settings: TopicSettings = {
         ...TOPIC_DEFAULTS,

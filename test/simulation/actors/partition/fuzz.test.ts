@@ -53,7 +53,7 @@ class Run {
   constructor(seed: number) {
     this.#random = new SeededRandom(seed);
     const settings = { segmentBytes: 300 * KIB, ...this.#promise() };
-    this.#world = new StorageWorld({ seed, settings, init: { journalFileBytes: 1_088 * KIB } });
+    this.#world = new StorageWorld({ seed, settings, init: { journalFileBytes: 1_088 * KIB }, checksInvariants: true });
   }
 
   all(): void {
