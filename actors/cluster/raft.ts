@@ -115,6 +115,10 @@ class RaftActor implements Actor<Inbox> {
     else this.#storage.write(write, release);
   }
 
+  checkInvariants(): void {
+    this.#raft?.checkInvariants();
+  }
+
   stopped(): void {
     this.#raft = null;
   }

@@ -1,7 +1,4 @@
-/**
- * Raft without I/O, with pre-vote, check-quorum, learners, single-server membership changes and leadership transfer.
- * The caller feeds in messages and time, then handles each {@link Ready} in order.
- */
+/** Raft without I/O, with pre-vote, check-quorum, learners, single-server membership changes and leadership transfer. */
 import { assert, unreachable } from '../../model/assert.ts';
 import { KIB } from '../../model/limits.ts';
 import { isOtherNonce, termStartAt } from './history.ts';
@@ -33,6 +30,7 @@ export interface Ready {
   readonly commit: number;
 }
 
+/** What a leader knows about a follower or learner. `match` and `next` are the paper's matchIndex and nextIndex. */
 interface Progress {
   match: number;
   next: number;
@@ -48,6 +46,26 @@ type Incoming<Kind> = RaftMessage & { readonly kind: Kind };
 /** After this many terms without a commit, the timeout is multiplied, for the length of so many ordinary timeouts. */
 const EXTENSION = { failedTerms: 2, factorMax: 8, timeouts: 60 };
 
+/**
+ * One server of the metadata log. The Raft actor feeds it messages ({@link step}), time ({@link tick}) and proposals, and then
+ * handles each {@link Ready} in order: it makes the write durable, sends the messages, and applies the committed entries.
+ * `RaftLog` holds the entries and the configuration. The actor owns the file, and detects a disk that has lost data.
+ *
+ * A server starts as a `follower`. A voter that no longer trusts a leader becomes a `preCandidate`, and asks for pre-votes
+ * without raising its term. With a majority of them, or at a leader's `timeoutNow`, it becomes a `candidate` in the next term.
+ * With a majority of votes it is the `leader`, and appends a no-op entry. A higher term or a leader's message makes any server
+ * a follower, and a leader also steps down when it stops hearing from a majority. A learner is a follower outside `log.voters`.
+ *
+ * Invariants:
+ * - The term and the commit index never decrease, and a server votes for at most one server in a term. A candidate or
+ *   leader has voted for itself.
+ * - `log.snapshot.index <= commit <= log.lastIndex`. The terms of the entries never decrease, and none exceeds `term`.
+ * - A committed entry is never replaced. If a leader contradicts one, some disk has lost data, and {@link hasDiverged} is set.
+ * - Only a leader creates entries, and it commits by majority only those of its own term (Raft paper, section 5.4.2).
+ * - A configuration applies as soon as it is appended. It differs from the previous one by one voter, and is appended only
+ *   when the whole log is committed.
+ * - Safety never depends on time or on the transport's opinion of a connection.
+ */
 export class Raft {
   readonly log: RaftLog;
   term = 0;
@@ -58,14 +76,18 @@ export class Raft {
   hasDiverged = false;
   readonly #options: RaftOptions;
   #vote: ServerId | null = null;
+  /** The servers that have granted a vote or pre-vote in the current campaign. */
   #votes = new Set<ServerId>();
   #learners: readonly ServerId[] = [];
   readonly #progress = new Map<ServerId, Progress>();
   #leaderHeardAt = 0;
+  /** When the next campaign begins, unless a leader is heard first. */
   #campaignAt: number | null = null;
   #failedElections = 0;
+  /** Multiplies the timeout until the given time; see {@link #extendTimeout}. */
   #extension = { factor: 1, until: 0 };
   #messages: RaftMessage[] = [];
+  /** The state in the last {@link Ready}. */
   #written: Pick<RaftWrite, 'term' | 'vote' | 'commit'> = { term: 0, vote: null, commit: 0 };
 
   /** @param writes the durable state. The first {@link Ready} writes it again in full. */
@@ -95,7 +117,6 @@ export class Raft {
   }
 
   propose(data: Uint8Array): void {
-    assert(this.role === 'leader', 'only the leader proposes');
     this.#append({ term: this.term, data });
   }
 
@@ -201,11 +222,31 @@ export class Raft {
     if (this.role === 'leader') this.#replicate();
     const { term, commit } = this;
     const state = { term, vote: this.#vote, commit };
+    assert(commit >= this.#written.commit, 'the commit index must not decrease');
+    assert(
+      term !== this.#written.term || this.#written.vote === null || state.vote === this.#written.vote,
+      'a server must not change its vote within a term',
+    );
     const changes = this.log.takeUnwritten();
     const isSame = term === this.#written.term && state.vote === this.#written.vote && commit === this.#written.commit;
     const mustWrite = !isSame || changes.snapshot !== undefined || changes.entries.length > 0;
     this.#written = state;
     return { write: mustWrite ? { ...state, ...changes } : null, messages: this.#messages.splice(0), commit };
+  }
+
+  checkInvariants(): void {
+    const { log, role, id } = this;
+    assert(log.snapshot.index <= this.commit, 'a snapshot must contain only committed entries');
+    assert(this.commit <= log.lastIndex, 'every committed entry must be in the log');
+    assert(log.lastTerm <= this.term, 'no entry may be from a future term');
+    assert((role === 'leader') === (this.leader === id), 'a server names itself as leader exactly while it leads');
+    assert(
+      role === 'follower' || role === 'preCandidate' || this.#vote === id,
+      'a candidate or leader votes for itself',
+    );
+    assert(role !== 'leader' || log.lastTerm === this.term, 'the last entry of a leader must be from its own term');
+    for (let index = log.snapshot.index; index < log.lastIndex; index++)
+      assert((log.termAt(index) as number) <= (log.termAt(index + 1) as number), 'terms must not decrease in the log');
   }
 
   // ---- elections
@@ -217,6 +258,7 @@ export class Raft {
   }
 
   #becomeFollower(term: number): void {
+    assert(term >= this.term, 'the term must not decrease');
     if (term > this.term) this.#vote = null;
     this.term = term;
     this.role = 'follower';
@@ -311,6 +353,7 @@ export class Raft {
   // ---- log replication
 
   #append(entry: RaftEntry): void {
+    assert(this.role === 'leader', 'only the leader creates entries');
     this.log.write(this.log.lastIndex + 1, [entry]);
     this.#advanceCommit();
   }

@@ -48,6 +48,7 @@ function simulate(seed: number) {
         continue;
       }
       const { write, messages, commit } = raft.takeReady();
+      raft.checkInvariants();
       if (write?.snapshot) disk.length = 0;
       if (write) disk.push(write);
       for (const message of messages)

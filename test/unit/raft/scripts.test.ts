@@ -129,6 +129,7 @@ class Stage {
   #collect(): void {
     for (const { raft, disk } of this.#servers.values()) {
       const { write, messages } = raft.takeReady();
+      raft.checkInvariants();
       if (write?.snapshot) disk.length = 0;
       if (write) disk.push(write);
       this.#inFlight.push(...messages);
