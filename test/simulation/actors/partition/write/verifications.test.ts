@@ -1,4 +1,4 @@
-/** Concurrent transaction verifications for a fenced producer and its successor. */
+/** Transaction verifications that overlap with those of a fenced producer, or with pending appends. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { Writer } from '../../../../../src/core/transaction/decide.ts';
@@ -57,8 +57,8 @@ test('the failed verification of a fenced producer does not affect its successor
   t.is(world.asker.answer(right)?.type, 'answered');
 });
 
-function transactional(producer: number, epoch: number): Uint8Array {
-  const who = { producerId: id<ProducerId>(producer), producerEpoch: id<ProducerEpoch>(epoch), baseSequence: 0 };
+function transactional(producer: number, epoch: number, baseSequence = 0): Uint8Array {
+  const who = { producerId: id<ProducerId>(producer), producerEpoch: id<ProducerEpoch>(epoch), baseSequence };
   const bytes = batch([`of epoch ${epoch}`], 1_000, { producer: who });
   writeInt16(bytes, 21, TRANSACTIONAL_FLAG);
   writeInt32(bytes, 17, crc32c(bytes.subarray(21)));
@@ -75,4 +75,26 @@ test('a partition verifies each producer epoch separately', (t) => {
   world.run(10);
   t.is(world.outcome(wrong), 'TRANSACTION_ABORTABLE');
   t.not(world.outcome(right), 'TRANSACTION_ABORTABLE');
+});
+
+test("a producer's batches keep their order when a verification ends while other appends are pending", (t) => {
+  const world = new StorageWorld();
+  world.appended(64, batch(['before the restart']));
+  world.stop();
+  world.start(1);
+  world.described(64);
+  world.coordinator = 'silent';
+  const first = world.write(64, transactional(1, 0));
+  world.run(10);
+  // The first append after the restart waits for the tail block.
+  const plain = world.append(64, batch(['plain']));
+  const second = world.write(64, transactional(1, 0, 1));
+  world.run(0);
+  world.coordinator = 'grants';
+  world.unanswered[0]?.(true);
+  world.run(1_000);
+  t.deepEqual(
+    [plain, first, second].map((request) => world.outcome(request)),
+    [1, 2, 3],
+  );
 });
