@@ -135,7 +135,8 @@ test('no turn writes or installs the whole of a large snapshot, and its queues k
     for (const queue of names) yield* channel.call('queue.bind', { queue, exchange: 'amq.fanout' });
     // Without its trim, the log keeps the records before a snapshot.
     const { router } = node.shards[0] as (typeof node.shards)[0];
-    const send = router.send.bind(router);
+    const [send, call] = [router.send.bind(router), router.call.bind(router)];
+    router.call = (to, message, ...rest) => message.type === 'trim' || call(to, message, ...rest);
     router.send = (to, message, from) => (message.type === 'trim' ? 'sent' : send(to, message, from));
     let sent = 0;
     for (parts.written = 0; parts.written < names.length; sent++) {

@@ -1,5 +1,6 @@
 /** A standalone node in simulated time, with synchronous calls to its batcher and queue coordinators. */
 
+import { type Continuation } from '../../../runtime/ask.ts';
 import assert from 'node:assert/strict';
 import { batcherAddress } from '../../../actors/batcher/contract.ts';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
@@ -233,7 +234,7 @@ export class QueueNode {
       const actor = coordinator.make(...parameters);
       const receive = actor.receive.bind(actor);
       actor.receive = (message: Message, from) => {
-        this.received.push(message.type);
+        this.received.push(((message as Continuation).answer ?? message).type);
         receive(message as never, from);
       };
       return actor;
