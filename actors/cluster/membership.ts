@@ -114,7 +114,6 @@ class Membership implements Actor<Inbox> {
     else if (message.type === 'metadataChanged') this.#shardTokens.set(from.name, message.shardToken ?? '');
     else if (message.type === 'down') this.#shardTokens.delete(message.address.name);
     else if (message.type === 'peersChanged') this.#repeat();
-    else if (from.name.startsWith('queue-coordinator/')) this.#handOver();
     else if (message.type === 'refused' && !message.fault.retryable) this.#rejection = message.fault.message;
     else if (message.type === 'drain') this.#drain();
   }
@@ -181,14 +180,11 @@ class Membership implements Actor<Inbox> {
       return;
     }
     const command: SaveCommand = { op: 'save' };
-    this.#context.send(queueCoordinatorAddress(this.#context.node, log), {
-      type: 'queueRequest',
-      request: 1,
-      ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command },
-    });
-    this.#context.after(
-      SAVE_MS_MAX,
-      resume(() => this.#handOver()),
+    this.#context.ask(
+      queueCoordinatorAddress(this.#context.node, log),
+      { type: 'queueRequest', ask: { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command } },
+      () => this.#handOver(),
+      this.#context.monotonic() + SAVE_MS_MAX,
     );
   }
 

@@ -1,10 +1,13 @@
 /** Makes earlier releases refuse the data folders before an actor stores what they would misread. */
+
 import { type FeatureWith, FORMATS_DOCUMENTS, markerOf, supports } from '../../src/model/features.ts';
-import { type FormatRequired, type MetadataRequest, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import { requireFormat } from '../messaging/require-format.ts';
 import type { BrokerClient } from './broker-client.ts';
 import { ensureDocument } from './in-use.ts';
 
 const RETRY_MS = 500;
+
+const FORMAT_WAIT_MS = 10_000;
 
 export class StoredFeatures {
   readonly #client: BrokerClient;
@@ -40,17 +43,13 @@ export class StoredFeatures {
     const { loaded, registered, cluster } = client.metadata;
     const retry = (): unknown => client.after(RETRY_MS, () => this.#mark(feature, waiting));
     const awaitFormat = (): void =>
-      client.ask<MetadataRequest, FormatRequired>(
-        metadataCacheAddress(client.context.node, 0),
-        { type: 'requireFormat', feature },
-        (response) => {
-          if (response.type === 'refused' || !response.isRaised) retry();
-          else {
-            this.#states.set(feature, 'enabled');
-            for (const then of waiting) then();
-          }
-        },
-      );
+      requireFormat(client.context, feature, FORMAT_WAIT_MS, (isRaised) => {
+        if (!isRaised) retry();
+        else {
+          this.#states.set(feature, 'enabled');
+          for (const then of waiting) then();
+        }
+      });
     if (loaded && registered && supports(cluster, feature))
       ensureDocument(client, FORMATS_DOCUMENTS, markerOf(feature), awaitFormat, retry);
     else retry();

@@ -17,7 +17,7 @@ import { CATALOG_PARTITION, type Offset, type PartitionId } from '../../src/mode
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
-import { type FormatRequired, metadataCacheAddress } from '../metadata-cache/contract.ts';
+import { requireFormat } from '../messaging/require-format.ts';
 import { type ReserveShare, withReserves } from '../reserves.ts';
 import {
   type JournalRequest,
@@ -37,14 +37,12 @@ import { removeFile } from './removal.ts';
 import { type JournalStart, readJournals } from './start.ts';
 import { WriteTimer } from './write-timer.ts';
 
-type Inbox = JournalRequest | FormatRequired | Down | Drain | Continuation;
+type Inbox = JournalRequest | Down | Drain | Continuation;
 
 /** Interval for resending flush requests, which are lost when a partition crashes. */
 const REMIND_MS = 2_000;
 /** Bounds of the time for which small batches leave a slow disk free after a write. */
 const YIELD_MS = { min: 1, max: 10 };
-/** Tells the response about dense groups from the one about packs. */
-const DENSE_REQUEST = 1;
 
 class JournalActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
@@ -130,10 +128,6 @@ class JournalActor implements Actor<Inbox> {
         if (this.#packs === null) this.#early.push([message, from]);
         else this.#packs.receive(message, from);
         break;
-      case 'formatRequired':
-        if (message.request !== DENSE_REQUEST) this.#packs?.formatRequired(message.isRaised);
-        else if (this.#journal !== null) this.#journal.isDense ||= message.isRaised;
-        break;
       case 'stopping':
         this.#isStopping = true;
         break;
@@ -151,7 +145,7 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'down':
         if (message.address.name === journalAddress(this.#context.node, 0).name) this.#mustNotifyAgain = true;
-        else this.#recovery.down(message.address);
+        else if (!message.address.name.startsWith('metadata-cache/')) this.#recovery.down(message.address);
         break;
       case 'drain':
         this.#drainLater();
@@ -396,8 +390,9 @@ class JournalActor implements Actor<Inbox> {
   /** Only a node with `interval` topics raises its format. Until that is durable, groups are padded to whole blocks. */
   #askForDenseFormat(): void {
     this.#hasAskedForFormat = true;
-    const request = { type: 'requireFormat', request: DENSE_REQUEST, feature: 'denseJournal' } as const;
-    this.#context.send(metadataCacheAddress(this.#context.node, 0), request);
+    requireFormat(this.#context, 'denseJournal', Number.POSITIVE_INFINITY, (isRaised) => {
+      if (this.#journal !== null) this.#journal.isDense ||= isRaised;
+    });
   }
 
   /** Preallocation takes long on any disk, and runs in the background, so it is not timed. */

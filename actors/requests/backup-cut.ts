@@ -3,6 +3,7 @@
  * and the holds are released. If all of them have lasted, no coordinator has decided anything in between, so the cut is a
  * state that a crash could have left: each transaction and each move is either complete or still known to its coordinator.
  */
+
 import type { Unnumbered } from '../../runtime/ask.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
 import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog, RESTORED, restoreMark } from '../../src/model/backup.ts';
@@ -11,10 +12,11 @@ import { id, type PartitionId } from '../../src/model/ids.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import { adoptionOf } from '../../src/model/mirror/state.ts';
 import type { Cut, LogId } from '../../src/requests/backups.ts';
-import { askCatalog, type CatalogReply } from '../messaging/ask-catalog.ts';
+import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { RequestContext } from './request-context.ts';
+import { catalogStep } from './request-context.ts';
 
 const IN_FLIGHT_MAX = 256;
 /** Below the time after which a client gives up its connection. */
@@ -100,7 +102,7 @@ export function* takeCut(
 
 function* readCatalog(context: RequestContext, deadline: number, versionMin = 0): Task<Result<Snapshot>> {
   const call = { type: 'snapshot', namespace: BACKUP_DOCUMENTS } as const;
-  const read = yield* wait<Result<Snapshot>>((resume) => askCatalog<'snapshot'>(context.actor, call, deadline, resume));
+  const read = yield* catalogStep<'snapshot'>(context, call, deadline);
   return read.ok && read.value.version < versionMin ? failed('UNAVAILABLE', "this node's metadata is behind") : read;
 }
 

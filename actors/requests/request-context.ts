@@ -20,6 +20,7 @@ import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
+import { type Task, wait } from '../messaging/task.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { Jobs } from './jobs.ts';
 import type { ConnectionSecurity } from './security.ts';
@@ -204,3 +205,10 @@ export function chargeInFlight({ memory, allowance }: RequestContext, places: nu
     done(reply, holds);
   };
 }
+
+/** A request to the node's catalog, as a step of a task. */
+export const catalogStep = <Type extends CatalogResponse['type']>(
+  { actor }: RequestContext,
+  call: CatalogCall,
+  deadline = actor.monotonic() + RESPONSE_MS_MAX,
+): Task<Result<CatalogReply<Type>>> => wait((resume) => askCatalog<Type>(actor, call, deadline, resume));

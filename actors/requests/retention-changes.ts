@@ -12,13 +12,13 @@ import { isCompacted, isTiered, mayExpire, type Topic, type TopicSettings } from
 import { applyDefaults, picked } from '../../src/model/topic-defaults.ts';
 import { topicLosses } from '../../src/model/topic-losses.ts';
 import { newUndoId, type RetentionUndo } from '../../src/model/undo.ts';
-import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
+import type { CatalogCall, CatalogReply } from '../messaging/ask-catalog.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
-import { type Done, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { catalogStep, type Done, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import { keepMsOf } from './undo/kind.ts';
 
 /** `undo` is the id that an operator wants the entry to get. */
@@ -28,11 +28,6 @@ type Measured = Extract<PartitionResponse, { readonly type: 'measured' }>;
 
 /** A record that would expire within this time counts as deleted by the change. */
 const SOON_MS = 3_600_000;
-
-const ask = <Type extends Answer>(context: RequestContext, call: CatalogCall) =>
-  wait<Result<CatalogReply<Type>>>((resume) =>
-    askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, resume),
-  );
 
 export function changeSettings<Type extends Answer>(
   context: RequestContext,
@@ -47,7 +42,7 @@ export function* submitSettings<Type extends Answer>(
   context: RequestContext,
   call: SettingsCall,
 ): Task<Result<CatalogReply<Type>>> {
-  if (!supports(context.metadata.cluster, 'protection')) return yield* ask<Type>(context, call);
+  if (!supports(context.metadata.cluster, 'protection')) return yield* catalogStep<Type>(context, call);
   const changes = yield* changesOf(context, call);
   if (!changes.ok) return changes;
   const guarded = changes.value.filter(
@@ -58,7 +53,7 @@ export function* submitSettings<Type extends Answer>(
   for (const change of guarded) isHarmless &&= !(yield* deletesRecords(context, change));
   const isReal = !call.validateOnly && (isHarmless || guarded.length === 0);
   const retention = isReal && { retention: yield* retentionFacts(context, call, changes.value) };
-  return yield* ask<Type>(context, { ...call, isHarmless, ...retention });
+  return yield* catalogStep<Type>(context, { ...call, isHarmless, ...retention });
 }
 
 const isKept = ({ metadata }: RequestContext, [topic, after]: TopicChange): boolean =>
@@ -125,7 +120,7 @@ export function finalityNotes(context: RequestContext, changes: readonly TopicCh
 }
 
 function* changesOf(context: RequestContext, call: SettingsCall): Task<Result<TopicChange[]>> {
-  const validated = yield* ask<Answer>(context, { ...call, validateOnly: true, isHarmless: true });
+  const validated = yield* catalogStep<Answer>(context, { ...call, validateOnly: true, isHarmless: true });
   if (!validated.ok) return validated;
   const reply = validated.value;
   if (reply.type === 'changed') {

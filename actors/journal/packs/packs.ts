@@ -1,4 +1,5 @@
 /** The packs of a shard's journal: starts the rounds that write them, reads them for partitions, and has them merged. */
+
 import type { Address, Context, Lease } from '../../../runtime/actor.ts';
 import { extentBytes } from '../../../src/core/log/format/pack.ts';
 import { endsIn, type Pack, PackSet, partitionsIn } from '../../../src/core/log/journal/pack-set.ts';
@@ -7,7 +8,7 @@ import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
-import { metadataCacheAddress } from '../../metadata-cache/contract.ts';
+import { requireFormat } from '../../messaging/require-format.ts';
 import { type JournalResponse, journalClient, type PackRequest, type StorageInit } from '../contract.ts';
 import { Canvass } from './canvass.ts';
 import { PackReader } from './reader.ts';
@@ -41,7 +42,6 @@ export class Packs {
   #sequence: number;
   /** The data folder has a format that earlier releases refuse. */
   #hasFormat: boolean;
-  #whenFormatKnown: (() => void) | null = null;
   /** Kept while there are packs, because the next one is needed most when memory is short. */
   #buffer: Lease | null = null;
   #round: PackRound | null = null;
@@ -104,25 +104,10 @@ export class Packs {
   }
 
   #requireFormat(then: () => void): void {
-    this.#whenFormatKnown = then;
-    this.#context.send(metadataCacheAddress(this.#context.node, 0), {
-      type: 'requireFormat',
-      request: 0,
-      feature: 'packs',
+    requireFormat(this.#context, 'packs', FORMAT_WAIT_MS, (isRaised) => {
+      this.#hasFormat ||= isRaised;
+      then();
     });
-    this.#context.after(
-      FORMAT_WAIT_MS,
-      resume(() => {
-        if (this.#whenFormatKnown === then) this.formatRequired(false);
-      }),
-    );
-  }
-
-  formatRequired(isRaised: boolean): void {
-    const then = this.#whenFormatKnown;
-    this.#hasFormat ||= isRaised;
-    this.#whenFormatKnown = null;
-    then?.();
   }
 
   #checkSpace(then: () => void): void {

@@ -11,10 +11,9 @@ import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import { applyDefaults } from '../../../src/model/topic-defaults.ts';
 import type { PreviewReply, PreviewRequest } from '../../../src/requests/dependents.ts';
 import type { AlterTopicRequest, Reply } from '../../../src/requests/request.ts';
-import { askCatalog, type CatalogCall, type CatalogReply } from '../../messaging/ask-catalog.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
-import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
+import { catalogStep, type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { finalityNotes, submitSettings } from '../retention-changes.ts';
 import { allTopics } from './dependents.ts';
 import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
@@ -39,11 +38,6 @@ function preview(context: RequestContext, request: PreviewRequest): Task<Result<
   return ofAlteration(context, { ...request, call: 'alterTopic', validateOnly: true });
 }
 
-const validate = <Type extends 'changed' | 'defaults'>(context: RequestContext, call: CatalogCall) =>
-  wait<Result<CatalogReply<Type>>>((resume) =>
-    askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, resume),
-  );
-
 function* ofDeletion(
   context: RequestContext,
   request: PreviewRequest & { call: 'previewDeleteTopics' },
@@ -51,7 +45,7 @@ function* ofDeletion(
   const names = [...new Set(request.names)];
   const topics: Topic[] = request.unchecked ? names.flatMap((name) => context.metadata.topic(name) ?? []) : [];
   for (const name of request.unchecked ? [] : names) {
-    const removed = yield* validate<'changed'>(context, { type: 'remove', name, validateOnly: true });
+    const removed = yield* catalogStep<'changed'>(context, { type: 'remove', name, validateOnly: true });
     if (!removed.ok) return removed;
     topics.push(removed.value.topic);
   }

@@ -5,9 +5,8 @@ import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
 import { type UndoEntry, undoEntries, undoKeepMs } from '../../../src/model/undo.ts';
-import { askCatalog } from '../../messaging/ask-catalog.ts';
-import { type Task, wait } from '../../messaging/task.ts';
-import { RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
+import type { Task } from '../../messaging/task.ts';
+import { catalogStep, type RequestContext } from '../request-context.ts';
 
 export interface UndoKind<Entry extends UndoEntry> {
   /** Why the user may not undo the action. Such a user neither sees the entry nor can forget it. */
@@ -21,7 +20,7 @@ export const keepMsOf = ({ metadata, settings }: Pick<RequestContext, 'metadata'
 
 /** Stores, replaces or gives up entries. Every shard knows the change when this returns. */
 export const changeEntries = (context: RequestContext, step: UndoStep): Task<Result<unknown>> =>
-  wait((resume) => askCatalog(context.actor, { type: 'undo', step }, context.monotonic() + RESPONSE_MS_MAX, resume));
+  catalogStep(context, { type: 'undo', step });
 
 /** Refuses an undo that needs a deleted topic which can still be brought back, because the entry would be used up for nothing. */
 export function deletedTopicOf({ metadata }: RequestContext, topics: readonly TopicId[]): Fault | null {

@@ -20,14 +20,13 @@ import { newUndoId, type TopicUndo } from '../../../src/model/undo.ts';
 import type { QueueReply } from '../../../src/requests/queues.ts';
 import type { DeleteTopicRequest } from '../../../src/requests/request.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { askCatalog, type CatalogReply } from '../../messaging/ask-catalog.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '../../metadata-cache/contract.ts';
 import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
 import { askBriefly } from '../queues.ts';
-import { allowanceOf, RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
+import { allowanceOf, catalogStep, type RequestContext } from '../request-context.ts';
 import { keepMsOf, type UndoKind } from './kind.ts';
 import { partitionerOf, pause, settled, TopicCopy } from './topic-copy.ts';
 
@@ -177,9 +176,7 @@ function* attempt(context: RequestContext, entry: TopicUndo, validateOnly: boole
 }
 
 function* step(context: RequestContext, step: TopicUndoStep): Task<Result<Topic>> {
-  const reply = yield* wait<Result<CatalogReply<'changed'>>>((resume) =>
-    askCatalog<'changed'>(context.actor, { type: 'topicUndo', step }, context.monotonic() + RESPONSE_MS_MAX, resume),
-  );
+  const reply = yield* catalogStep<'changed'>(context, { type: 'topicUndo', step });
   return reply.ok ? ok(reply.value.topic) : reply;
 }
 
