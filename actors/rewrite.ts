@@ -6,7 +6,7 @@
  * A file system that copies on write needs space even for that. When it has none, a read past the cache has to prove
  * that the disk already has the data.
  */
-import type { Context, Lease } from '../runtime/actor.ts';
+import type { ArenaRef, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
 import { ceilBlock, floorBlock } from '../src/core/log/partition/chunk.ts';
 import { MIB } from '../src/model/limits.ts';
@@ -38,36 +38,38 @@ export function rewrite(context: Context<Continuation>, part: FilePart, done: ()
         );
       if (part.from >= part.to) finish();
       else
-        withLease(context, (lease) => pieces({ context, file, lease, part }, floorBlock(part.from), part.to, finish));
+        withArenaRef(context, (arenaRef) =>
+          pieces({ context, file, arenaRef, part }, floorBlock(part.from), part.to, finish),
+        );
     }),
   );
 }
 
-function withLease(context: Context<Continuation>, run: (lease: Lease) => void): void {
-  const lease = context.lease(PIECE_BYTES);
-  if (lease !== null) run(lease);
-  else context.whenLeasable(resume(() => withLease(context, run)));
+function withArenaRef(context: Context<Continuation>, run: (arenaRef: ArenaRef) => void): void {
+  const arenaRef = context.allocate(PIECE_BYTES);
+  if (arenaRef !== null) run(arenaRef);
+  else context.whenAllocatable(resume(() => withArenaRef(context, run)));
 }
 
 interface Rewriting {
   readonly context: Context<Continuation>;
   readonly file: DiskFile;
-  readonly lease: Lease;
+  readonly arenaRef: ArenaRef;
   readonly part: FilePart;
 }
 
 function pieces(rewriting: Rewriting, at: number, to: number, done: () => void): void {
-  const { context, file, lease, part } = rewriting;
+  const { context, file, arenaRef, part } = rewriting;
   const wanted = Math.min(PIECE_BYTES, ceilBlock(Math.min(to - at, PIECE_BYTES)));
   const end = (): void => {
-    lease.release();
+    arenaRef.release();
     done();
   };
   if (wanted <= 0) {
     end();
     return;
   }
-  context.disk.read(file, lease.bytes.subarray(0, wanted), at, (error, count) =>
+  context.disk.read(file, arenaRef.bytes.subarray(0, wanted), at, (error, count) =>
     resume(() => {
       if (error !== null || count === undefined) throw failure(file.path, error);
       const length = file.direct ? floorBlock(count) : count;
@@ -75,7 +77,7 @@ function pieces(rewriting: Rewriting, at: number, to: number, done: () => void):
         end();
         return;
       }
-      const bytes = lease.bytes.subarray(0, length);
+      const bytes = arenaRef.bytes.subarray(0, length);
       part.amend?.(bytes, at);
       const next = (): void => pieces(rewriting, at + length, length < wanted ? at + length : to, done);
       context.disk.write(file, [bytes], at, (problem) =>
@@ -92,7 +94,7 @@ function pieces(rewriting: Rewriting, at: number, to: number, done: () => void):
 
 /** Throws `refusal` unless a direct read finds the bytes on the disk. */
 function verify(
-  { context, lease, part }: Rewriting,
+  { context, arenaRef, part }: Rewriting,
   expected: Uint8Array,
   at: number,
   refusal: DiskError,
@@ -102,9 +104,9 @@ function verify(
   disk.open(part.path, { mode: 'read', direct: true }, (error, file) =>
     resume(() => {
       if (file === undefined) throw failure(part.path, error);
-      disk.read(file, lease.bytes.subarray(0, ceilBlock(expected.length)), at, (_problem, count = 0) =>
+      disk.read(file, arenaRef.bytes.subarray(0, ceilBlock(expected.length)), at, (_problem, count = 0) =>
         resume(() => {
-          const isStored = count >= expected.length && expected.every((byte, index) => byte === lease.bytes[index]);
+          const isStored = count >= expected.length && expected.every((byte, index) => byte === arenaRef.bytes[index]);
           if (!isStored) throw failure(part.path, refusal);
           disk.close(file, () => resume(done));
         }),

@@ -7,7 +7,7 @@ import type { NodeId, ShardId } from '../src/model/ids.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
 import type { Asker } from './ask.ts';
 import type { BrokerTime } from './broker-time.ts';
-import type { Address, Down, Lease, Message, Sent } from './message.ts';
+import type { Address, ArenaRef, Down, Message, Sent } from './message.ts';
 import type {
   ClientTls,
   CounterName,
@@ -25,7 +25,7 @@ import type {
   SocketHandlers,
 } from './ports.ts';
 
-export type { Address, Down, Lease, Message, Sent };
+export type { Address, ArenaRef, Down, Message, Sent };
 
 /**
  * Asks an actor to finish its pending work and call `context.stop()`. Sent on the reply lane during graceful shutdown,
@@ -87,7 +87,7 @@ export interface Context<In extends Message = Message> extends Asker {
 
   /**
    * Enqueues a request; the receiver never runs inside this call. Returns `full` if its mailbox or the ring to its
-   * shard is full. The sender then still owns the message and its lease, and must retry or reject the work.
+   * shard is full. The sender then still owns the message and its arena reference, and must retry or reject the work.
    */
   send<To extends Message>(to: Address<To>, message: To): Sent;
   /**
@@ -136,9 +136,9 @@ export interface Context<In extends Message = Message> extends Asker {
   stop(reason?: 'moved'): void;
 
   /** Allocates shared memory from this shard's arena. Returns null if the arena is full, or if `spareBytes` in one piece would not remain. */
-  lease(length: number, spareBytes?: number): Lease | null;
-  /** After `lease` returned null, delivers `message` to this actor when a retry may succeed. */
-  whenLeasable(message: In): void;
+  allocate(length: number, spareBytes?: number): ArenaRef | null;
+  /** After `allocate` returned null, delivers `message` to this actor when a retry may succeed. */
+  whenAllocatable(message: In): void;
 
   readonly disk: ActorDisk<In>;
   readonly network: ActorNetwork<In>;
@@ -210,15 +210,15 @@ export interface ActorNetwork<In extends Message> {
   close(listening: Listening, toMessage: (error: null) => In): void;
   /**
    * Takes ownership of the socket and starts reading. The handlers run in the socket's callback, outside `receive`.
-   * They must copy the chunk, and may call `lease`, pause the socket, `send`, `call`, `wake` and {@link deliver}. If they throw, the
+   * They must copy the chunk, and may call `allocate`, pause the socket, `send`, `call`, `wake` and {@link deliver}. If they throw, the
    * actor crashes.
    */
   attach(socket: Socket, handlers: SocketHandlers): void;
   /** Sends a request to this actor from a socket handler. On `full`, pause the socket and retry at the next message. */
   deliver(message: In): Sent;
   /**
-   * See {@link Socket.write}. The views and their leases must stay valid until the write completes. After a crash, the
-   * kernel waits for the write before releasing them.
+   * See {@link Socket.write}. The views and their arena references must stay valid until the write completes. After a
+   * crash, the kernel waits for the write before releasing them.
    */
   write(socket: Socket, views: readonly Uint8Array[], toMessage: Answer<In>): void;
 }

@@ -32,7 +32,7 @@ export interface Answer extends Message, Numbered {
  */
 export interface Continuation extends Message {
   readonly type: 'resume';
-  /** The reply that `run` passes on. An actor that discards the continuation must release its `lease`. */
+  /** The reply that `run` passes on. An actor that discards the continuation must release its `arenaRef`. */
   readonly answer?: Answer;
   run(): void;
 }
@@ -44,7 +44,7 @@ export interface Asker {
    * @param message gets its number here, and must not be changed afterwards.
    * @param then called in a later message; once, unless the reply `continues`.
    * @param deadline in monotonic ms.
-   * @param retryMs repeats the request this long after a retryable refusal, if that is before the deadline. Not for a message with a lease.
+   * @param retryMs repeats the request this long after a retryable refusal, if that is before the deadline. Not for a message with an arena reference.
    * @returns the request's number, for {@link forget} and {@link fail}.
    */
   ask<To extends Message, Reply extends Answer>(

@@ -22,12 +22,12 @@ export const refusal = (request: number, ...reason: Parameters<typeof fault>): R
 function makeBridge(context: Context<Response>): Actor<Response> {
   const calls = new Map<number, { readonly name: string; readonly timer: Timer; readonly done: BridgeCall['done'] }>();
   let requests = 0;
-  const finish = ({ lease, ...response }: Response): void => {
+  const finish = ({ arenaRef, ...response }: Response): void => {
     const call = calls.get(response.request ?? 0);
     calls.delete(response.request ?? 0);
     call?.timer.cancel();
     call?.done(response.bytes ? { ...response, bytes: new Uint8Array(response.bytes) } : response);
-    lease?.release();
+    arenaRef?.release();
   };
   const start = ({ to, message, timeoutMs, done }: BridgeCall): void => {
     const target: Address<Response> = onNode(context.node, to);

@@ -5,10 +5,10 @@ import type { NodeId } from '../src/model/ids.ts';
 /** A member of a discriminated union, declared as `Inbox` at the top of its actor's file. */
 export interface Message {
   readonly type: string;
-  /** Raw payload, sent after the msgpack-encoded fields. It lies inside `lease`, or else the receiver owns it. */
+  /** Raw payload, sent after the msgpack-encoded fields. It lies inside `arenaRef`, or else the receiver owns it. */
   readonly bytes?: Uint8Array | undefined;
   /** The shared memory that holds `bytes`. Ownership passes to the receiver, which must release it exactly once. */
-  readonly lease?: Lease | undefined;
+  readonly arenaRef?: ArenaRef | undefined;
 }
 
 declare const inbox: unique symbol;
@@ -21,15 +21,15 @@ export interface Address<In extends Message = Message> {
 }
 
 /** A counted reference to a slot of shared memory. The slot is reused after its last reference is released. */
-export interface Lease {
+export interface ArenaRef {
   /** Has exactly the requested length. Aligned to {@link BLOCK_BYTES} if it is at least one block long. */
   readonly bytes: Uint8Array;
   /** Returns another reference to the same memory, which must be released separately. */
-  retain(): Lease;
+  retain(): ArenaRef;
   /** @throws AssertionError when released twice. */
   release(): void;
-  /** Small leases share a slot. Each of them then also holds the others' bytes, so one message can carry them all. */
-  sharesSlot?(other: Lease): boolean;
+  /** Small arena references share a slot. Each of them then also holds the others' bytes, so one message can carry them all. */
+  sharesSlot?(other: ArenaRef): boolean;
 }
 
 export type Sent = 'sent' | 'full';

@@ -3,7 +3,7 @@
  * form the next, so a retry neither duplicates nor reorders.
  */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
 import { ticketOf } from '../../src/core/delivery/order.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
@@ -112,7 +112,7 @@ export class PartitionProducer {
   }
 
   /** Each attempt encodes the batch straight into the arena, so a message is copied only once on its way to the log. */
-  #encode(producerId: ProducerId): Lease | null {
+  #encode(producerId: ProducerId): ArenaRef | null {
     const records = this.#inFlight;
     const first = records[0] as Pending;
     const ticket = this.#ticket;
@@ -123,16 +123,16 @@ export class PartitionProducer {
       const headers = index === 0 ? firstHeaders : message.headers;
       bytes += recordBytes(timestamp - first.timestamp, index, message.key, message.value, headers);
     }
-    const lease = this.#client.context.lease(bytes);
-    if (lease === null) return null;
-    const builder = new BatchBuilder(lease.bytes);
+    const arenaRef = this.#client.context.allocate(bytes);
+    if (arenaRef === null) return null;
+    const builder = new BatchBuilder(arenaRef.bytes);
     for (const { timestamp, message } of records)
       builder.add(timestamp, message.key, message.value, builder.count === 0 ? firstHeaders : message.headers);
-    assert(builder.bytes === bytes, 'a batch fills its lease exactly');
+    assert(builder.bytes === bytes, 'a batch fills its allocation exactly');
     const producer = { producerId, producerEpoch: id<ProducerEpoch>(this.#epoch), baseSequence: this.#sequence };
     const header = headerOf(builder.finish(this.#crc32c, { producer, isOnly: true }));
     this.#readers.offerEncoded(this.#log, { header, records, ticket: ticket && ticketOf([ticket]) });
-    return lease;
+    return arenaRef;
   }
 
   #send(): void {
@@ -140,16 +140,16 @@ export class PartitionProducer {
       this.#register();
       return;
     }
-    const lease = this.#encode(this.#producerId);
-    if (lease === null) {
+    const arenaRef = this.#encode(this.#producerId);
+    if (arenaRef === null) {
       this.#refused(fault('OVERLOADED', 'no memory is free for a batch'));
       return;
     }
-    const parts = [{ topic: this.#topic, partition: this.#partition, batch: lease.bytes }];
+    const parts = [{ topic: this.#topic, partition: this.#partition, batch: arenaRef.bytes }];
     const ask = { call: 'produce', acks: 'all', timeoutMs: ATTEMPT_MS, parts } as const;
     this.#client.ask<Produce, Produced>(
       this.#stage,
-      { type: 'produce', ask, source: this.#source, principal: undefined, lease },
+      { type: 'produce', ask, source: this.#source, principal: undefined, arenaRef },
       (response) => {
         const reply = response.type === 'refused' ? response : (response.reply as ProduceReply | RefusedReply);
         const outcome = 'parts' in reply ? (reply.parts[0] as ProduceReply['parts'][number]) : reply;

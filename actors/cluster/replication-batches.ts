@@ -1,5 +1,5 @@
 /** The messages that carry the appends or the acknowledgements of many partitions from one shard to another node's. */
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Payload, Replicate, Replicated } from '../../src/core/replication/protocol.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
@@ -79,10 +79,10 @@ export function groupRequests(
   return [...shared, ...rest];
 }
 
-/** Takes the leases of the appends. A single payload is not copied. */
+/** Takes the arena references of the appends. A single payload is not copied. */
 export function packAppends(
   appends: readonly ForPartition<Replicate>[],
-  allocate: (length: number) => Lease | null,
+  allocate: (length: number) => ArenaRef | null,
 ): Appends {
   const fields: number[] = [];
   const payloads: Payload[] = [];
@@ -94,17 +94,18 @@ export function packAppends(
     if (bytes !== undefined) payloads.push(message);
     length += size;
   }
-  if (payloads.length <= 1) return { type: 'appends', fields, bytes: payloads[0]?.bytes, lease: payloads[0]?.lease };
-  const lease = allocate(length) ?? undefined;
-  const all = lease?.bytes ?? Buffer.allocUnsafe(length);
+  if (payloads.length <= 1)
+    return { type: 'appends', fields, bytes: payloads[0]?.bytes, arenaRef: payloads[0]?.arenaRef };
+  const arenaRef = allocate(length) ?? undefined;
+  const all = arenaRef?.bytes ?? Buffer.allocUnsafe(length);
   let at = 0;
   for (const payload of payloads) {
     const bytes = payload.bytes as Uint8Array;
     copyBytes(all, at, bytes);
     at += bytes.length;
-    payload.lease?.release();
+    payload.arenaRef?.release();
   }
-  return { type: 'appends', fields, bytes: all, lease };
+  return { type: 'appends', fields, bytes: all, arenaRef };
 }
 
 /**

@@ -141,7 +141,7 @@ class Replicator implements Actor<Inbox> {
         'appends' in group
           ? {
               to: this.#receiver(group.shard),
-              message: packAppends(group.appends, (bytes) => this.#context.lease(bytes)),
+              message: packAppends(group.appends, (bytes) => this.#context.allocate(bytes)),
             }
           : { to: this.#remoteReplica(group.partition), message: group.message },
       );

@@ -5,7 +5,7 @@
  * Lives on: the shard that accepted it. View: one client.
  */
 
-import type { Actor, Context, Down, Drain, Lease, Timer } from '../../runtime/actor.ts';
+import type { Actor, ArenaRef, Context, Down, Drain, Timer } from '../../runtime/actor.ts';
 import { downFault } from '../../runtime/ask.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import { originOf, type Principal } from '../../src/model/access.ts';
@@ -82,9 +82,9 @@ type State = 'open' | 'draining' | 'ending' | 'gone';
 interface Exchange {
   readonly frameBytes: number;
   /** Pins the frame's buffer. Absent for small frames and once the request has started. */
-  lease: Lease | undefined;
+  arenaRef: ArenaRef | undefined;
   /** Pins the buffers that the response refers to. */
-  holds: readonly Lease[];
+  holds: readonly ArenaRef[];
 }
 
 class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, ProducesOwner {
@@ -194,11 +194,11 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
         break;
       case 'retry':
         this.#retrying = false;
-        this.#reader.leasable();
+        this.#reader.allocatable();
         break;
       case 'budgetAvailable':
-      case 'leasable':
-        this.#reader.leasable();
+      case 'allocatable':
+        this.#reader.allocatable();
         break;
       case 'closed':
         this.#clientGone();
@@ -291,10 +291,10 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
   }
 
   /** Runs in the socket's callback. A produce request that nothing precedes needs no turn of this actor to start. */
-  startsAtOnce(bytes: Uint8Array, lease: Lease | undefined): boolean {
+  startsAtOnce(bytes: Uint8Array, arenaRef: ArenaRef | undefined): boolean {
     const started = (this.#produces?.inFlight ?? 0) + (this.#session.isSerial ? 0 : (this.#exchanges?.size ?? 0));
     if (this.#reader.inFlight > started || !this.#session.isProduce(bytes) || this.throttle?.counted) return false;
-    this.#produce(bytes, lease);
+    this.#produce(bytes, arenaRef);
     return true;
   }
 
@@ -316,23 +316,23 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
 
   /** Returns false if the frame must wait for earlier responses. */
   #start(frame: Frame): boolean {
-    const { bytes, lease } = frame;
+    const { bytes, arenaRef } = frame;
     const { isSerial } = this.#session;
     if (this.#state === 'ending' || this.#owesStopNotice) this.#drop(frame);
     else if (isSerial && this.#exchanges?.size) return false;
-    else if (this.#session.isProduce(bytes)) this.#produce(bytes, lease);
+    else if (this.#session.isProduce(bytes)) this.#produce(bytes, arenaRef);
     else if (isSerial && this.#produces?.inFlight) return false;
     else {
       const number = ++this.#lastFrame;
       this.#exchanges ??= new NumberMap();
-      this.#exchanges.set(number, { frameBytes: bytes.length, lease, holds: NO_HOLDS });
+      this.#exchanges.set(number, { frameBytes: bytes.length, arenaRef, holds: NO_HOLDS });
       this.#performAll(this.#session.take(bytes, number, this.throttle?.counted === true));
     }
     return true;
   }
 
-  #drop({ bytes, lease }: Frame): void {
-    lease?.release();
+  #drop({ bytes, arenaRef }: Frame): void {
+    arenaRef?.release();
     this.#reader.finished(bytes.length);
   }
 
@@ -355,7 +355,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     this.#exchanges?.take(action.frame);
     // Many clients stay idle for a long time after the handshake.
     if (this.#requests === null && this.#exchanges?.size === 0) this.#exchanges = null;
-    exchange.lease?.release();
+    exchange.arenaRef?.release();
     this.#reader.finished(exchange.frameBytes);
     if (action.type === 'end') this.#endWithError(action.fault, action.views);
     else if (action.views.length > 0) this.#writer.send(action.views, exchange.holds);
@@ -370,7 +370,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     const sender = this.#login.user;
     const startedAt = this.#context.monotonic();
     this.#services.meter?.started(this.traffic, request);
-    const reply = (reply: Reply | null, holds: readonly Lease[]): void => {
+    const reply = (reply: Reply | null, holds: readonly ArenaRef[]): void => {
       this.#services.meter?.completed(call, reply, this.#context.monotonic() - startedAt, this.traffic);
       const { activity } = this.#services;
       const { user } = this.#login;
@@ -380,8 +380,8 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
       if (holds.length > 0) exchange.holds = exchange.holds.length === 0 ? holds : [...exchange.holds, ...holds];
       this.#performAll(this.#session.reply(frame, ask, reply));
     };
-    exchange.lease?.release();
-    exchange.lease = undefined;
+    exchange.arenaRef?.release();
+    exchange.arenaRef = undefined;
     if (this.#state === 'draining') {
       refuse(reply, STOPPING);
       return;
@@ -404,16 +404,16 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     this.#requests.start(request, done);
   }
 
-  #produce(bytes: Uint8Array, lease: Lease | undefined): void {
+  #produce(bytes: Uint8Array, arenaRef: ArenaRef | undefined): void {
     const call = this.#session.produce(bytes);
     this.#lacksAcks = call.request?.acks === 'none';
     const producer = call.request === null ? undefined : this.#login.producer();
     this.#produces ??= new ConnectionProduces(this.#context, this.#session, this.#services, this);
-    if (this.#state === 'draining') this.#produces.refuse(call, bytes.length, lease, STOPPING, false);
+    if (this.#state === 'draining') this.#produces.refuse(call, bytes.length, arenaRef, STOPPING, false);
     else if (producer && 'code' in producer) {
       this.#services.activity?.refused(this.#login.user, this.protocol, '', producer);
-      this.#produces.refuse(call, bytes.length, lease, producer, true);
-    } else this.#produces.submit(call, bytes.length, lease, producer);
+      this.#produces.refuse(call, bytes.length, arenaRef, producer, true);
+    } else this.#produces.submit(call, bytes.length, arenaRef, producer);
   }
 
   /** The outcome of the requests that the stage had is unknown, as it is for a client whose connection closes. */

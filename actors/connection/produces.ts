@@ -3,7 +3,7 @@
  * linked list, because touching a connection's own tables costs more than all the rest of a small request.
  */
 
-import type { Context, Lease } from '../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
 import type { UseProtocol } from '../../src/model/activity/use.ts';
@@ -39,7 +39,7 @@ class Pending implements Produce {
   readonly request = 0;
   readonly ask: Produce['ask'];
   readonly source: ProduceSource;
-  readonly lease: Lease | undefined;
+  readonly arenaRef: ArenaRef | undefined;
   readonly call: ProduceCall;
   readonly frameBytes: number;
   readonly startedAt: number;
@@ -50,10 +50,16 @@ class Pending implements Produce {
   ending: Fault | null = null;
   next: Pending | null = null;
 
-  constructor(call: ProduceCall, source: ProduceSource, frameBytes: number, lease: Lease | undefined, now: number) {
+  constructor(
+    call: ProduceCall,
+    source: ProduceSource,
+    frameBytes: number,
+    arenaRef: ArenaRef | undefined,
+    now: number,
+  ) {
     this.ask = call.request ?? NOTHING;
     this.source = source;
-    this.lease = lease;
+    this.arenaRef = arenaRef;
     this.call = call;
     this.frameBytes = frameBytes;
     this.startedAt = now;
@@ -92,24 +98,29 @@ export class ConnectionProduces {
     context.watch(this.#stage);
   }
 
-  /** Takes ownership of the lease. May be called from the socket's callback. */
-  submit(call: ProduceCall, frameBytes: number, lease: Lease | undefined, principal: Principal | undefined): void {
-    const pending = this.#begin(call, frameBytes, lease);
+  /** Takes ownership of the arena reference. May be called from the socket's callback. */
+  submit(
+    call: ProduceCall,
+    frameBytes: number,
+    arenaRef: ArenaRef | undefined,
+    principal: Principal | undefined,
+  ): void {
+    const pending = this.#begin(call, frameBytes, arenaRef);
     pending.principal = principal;
     this.#context.call(this.#stage, pending);
   }
 
   /** Like {@link submit}, for a request that must not be stored. */
-  refuse(call: ProduceCall, frameBytes: number, lease: Lease | undefined, fault: Fault, closes: boolean): void {
+  refuse(call: ProduceCall, frameBytes: number, arenaRef: ArenaRef | undefined, fault: Fault, closes: boolean): void {
     const produce = this.#begin(call, frameBytes, undefined);
-    lease?.release();
+    arenaRef?.release();
     if (closes) produce.ending = fault;
     const refused: Produced = { type: 'produced', request: 0, produce, reply: { call: 'refused', fault } };
     this.#context.reply(this.#context.self, refused);
   }
 
-  #begin(call: ProduceCall, frameBytes: number, lease: Lease | undefined): Pending {
-    const pending = new Pending(call, this.#source, frameBytes, lease, this.#context.monotonic());
+  #begin(call: ProduceCall, frameBytes: number, arenaRef: ArenaRef | undefined): Pending {
+    const pending = new Pending(call, this.#source, frameBytes, arenaRef, this.#context.monotonic());
     this.inFlight++;
     this.#frameBytes += frameBytes;
     if (pending.ask.acks === 'none') this.silent++;

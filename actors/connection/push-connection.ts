@@ -4,7 +4,7 @@
  * Lives on: the shard that accepted it. View: one client.
  */
 
-import type { Actor, Address, Context, Drain, Lease, Message, Timer } from '../../runtime/actor.ts';
+import type { Actor, Address, ArenaRef, Context, Drain, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
@@ -234,7 +234,7 @@ export class PushConnection implements Actor<Inbox>, Writer {
   }
 
   /** Queues output for the end of the turn. `holds` are released once it is written. */
-  send(views: readonly Uint8Array[], holds: readonly Lease[] = NO_HOLDS): void {
+  send(views: readonly Uint8Array[], holds: readonly ArenaRef[] = NO_HOLDS): void {
     for (const { length } of views) this.#outputBytes += length;
     if (!this.open || views.length === 0) for (const hold of holds) hold.release();
     else if (this.unsentBytes === 0 && holds.length === 0 && isSmall(views) && this.socket.tryWrite !== undefined)

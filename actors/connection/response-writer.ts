@@ -4,7 +4,7 @@
  * client is first separated from the larger read that it is part of.
  */
 
-import type { Lease } from '../../runtime/actor.ts';
+import type { ArenaRef } from '../../runtime/actor.ts';
 import type { Socket } from '../../runtime/ports.ts';
 import { join } from '../../src/model/copy.ts';
 import { KIB, PROGRESS_BYTES_MIN, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
@@ -13,10 +13,10 @@ import { pinsMore, unpinned } from '../../src/model/payload.ts';
 interface Piece {
   readonly view: Uint8Array;
   /** Set on the last piece of a response, and released once it is written. */
-  readonly holds: readonly Lease[];
+  readonly holds: readonly ArenaRef[];
 }
 
-const NO_HOLDS: readonly Lease[] = [];
+const NO_HOLDS: readonly ArenaRef[] = [];
 const NOTHING: readonly Piece[] = [];
 /** Larger writes often exceed the send buffer, and their fixed cost does not matter. */
 const IMMEDIATE_BYTES_MAX = 64 * KIB;
@@ -56,7 +56,7 @@ export class ResponseWriter {
     return sentBytes - before >= PROGRESS_BYTES_MIN;
   }
 
-  send(views: readonly Uint8Array[], holds: readonly Lease[]): void {
+  send(views: readonly Uint8Array[], holds: readonly ArenaRef[]): void {
     if (this.#closed) {
       for (const hold of holds) hold.release();
       return;
@@ -126,7 +126,7 @@ export class ResponseWriter {
   }
 
   /** Splits a view so that no write exceeds `WRITE_BYTES_MAX`. */
-  #enqueue(view: Uint8Array, holds: readonly Lease[]): void {
+  #enqueue(view: Uint8Array, holds: readonly ArenaRef[]): void {
     let at = 0;
     for (; view.length - at > WRITE_BYTES_MAX; at += WRITE_BYTES_MAX)
       this.#queue.push({ view: view.subarray(at, at + WRITE_BYTES_MAX), holds: NO_HOLDS });

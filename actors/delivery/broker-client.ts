@@ -89,7 +89,7 @@ export class BrokerClient {
     this.ask(this.leaderOf(log), message, then);
   }
 
-  /** Reads the batch that contains the offset. The caller releases the lease. */
+  /** Reads the batch that contains the offset. The caller releases the arena reference. */
   readBatch(log: PartitionId, offset: number, then: (response: PartitionReply<'records'>) => void): void {
     this.partition<'records'>(log, { type: 'read', offset: id(offset), bytesMax: 1 }, then);
   }
@@ -140,15 +140,19 @@ export class BrokerClient {
     then: (response: PartitionReply<'appended'>) => void,
     isBackground = false,
   ): void {
-    const lease = this.context.lease(batch.length);
-    if (lease === null) {
+    const arenaRef = this.context.allocate(batch.length);
+    if (arenaRef === null) {
       this.after(0, () =>
         then({ type: 'refused', request: 0, fault: fault('OVERLOADED', 'no memory is free for a batch') }),
       );
       return;
     }
-    copyBytes(lease.bytes, 0, batch);
-    this.partition<'appended'>(log, { type: 'append', acks: 'all', bytes: lease.bytes, lease, isBackground }, then);
+    copyBytes(arenaRef.bytes, 0, batch);
+    this.partition<'appended'>(
+      log,
+      { type: 'append', acks: 'all', bytes: arenaRef.bytes, arenaRef, isBackground },
+      then,
+    );
   }
 
   /** Applies interceptors and schemas without publishing. Calls back at once if the node has none. */

@@ -51,7 +51,7 @@ const WATCH_MS = 30_000;
 const GAP_BYTES = 2 * KIB;
 const NONE_ABORTED: LogRead['aborted'] = [];
 
-/** What is needed of a `records` reply after its lease is released. */
+/** What is needed of a `records` reply after its arena reference is released. */
 type Reply = { readonly stable: number; readonly ticket?: Ticket | undefined };
 
 export class RecordReader implements Participant {
@@ -343,7 +343,7 @@ export class RecordReader implements Participant {
       );
     } else if (response.next > first) this.#gap(load, response.next, false);
     else this.#watch(load);
-    response.lease?.release();
+    response.arenaRef?.release();
   }
 
   /** The read's bytes are valid only during this call. */
@@ -401,7 +401,7 @@ export class RecordReader implements Participant {
         if (response.type === 'ready') return this.#finish(load);
         const hasGap = response.type === 'records' && (response.offset ?? load.offset) !== load.offset;
         if (hasGap || (response.type === 'refused' && response.fault.code === 'TIMED_OUT')) {
-          if (hasGap) response.lease?.release();
+          if (hasGap) response.arenaRef?.release();
           stop(response.request);
           return this.#finish(load);
         }

@@ -1,6 +1,6 @@
 /** The messages that the journal actor accepts and sends. `→` names the reply. */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { UnindexedBudget } from '../../src/core/log/budgets.ts';
 import type { Extent } from '../../src/core/log/format/pack.ts';
 import type { Store } from '../../src/core/log/journal/effect.ts';
@@ -28,7 +28,7 @@ export type PackRequest =
       readonly extent: Extent;
       readonly entries: Uint8Array;
       readonly bytes: Uint8Array;
-      readonly lease: Lease;
+      readonly arenaRef: ArenaRef;
       readonly isLast: boolean;
     }
   /** Responds to `offerPack` or `packed`: the partition needs an ordinary `flush`. */
@@ -69,7 +69,7 @@ export type JournalRequest =
 export type JournalResponse =
   | { readonly type: 'stored'; readonly era: number; readonly upTo: Offset; readonly durable: boolean }
   | { readonly type: 'storeFailed'; readonly era: number; readonly fault: Fault }
-  /** Replayed batches, backed by `lease`. `durable` is the partition's highest durable offset known to the journal. */
+  /** Replayed batches, backed by `arenaRef`. `durable` is the partition's highest durable offset known to the journal. */
   | {
       readonly type: 'tail';
       /** Name of the journal file. */
@@ -78,7 +78,7 @@ export type JournalResponse =
       readonly durable: Offset;
       /** Acknowledged write groups were found corrupt or missing, so there may be gaps. */
       readonly hasDamage?: boolean;
-      readonly lease: Lease;
+      readonly arenaRef: ArenaRef;
     }
   /** `era` is the partition's new write epoch. Replayed batches from `lostFrom` onward must be journaled again. */
   | {
@@ -102,7 +102,7 @@ export type JournalResponse =
       readonly isComplete: boolean;
       readonly contiguousTo: number;
       readonly bytes: Uint8Array;
-      readonly lease?: Lease;
+      readonly arenaRef?: ArenaRef;
     }
   | { readonly type: 'notUnpacked'; readonly request: number; readonly fault: Fault }
   /** Asks a partition to index its extents up to `ends`, so that their packs can be deleted → `merged`. */

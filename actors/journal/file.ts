@@ -3,7 +3,7 @@
  * preallocation bypass the page cache, and all other writes use it, so a file has a handle for each.
  */
 
-import type { Context, Lease } from '../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER } from '../../src/core/log/format/paths.ts';
 import type { Ending, Preparation } from '../../src/core/log/journal/files.ts';
@@ -136,33 +136,33 @@ export class JournalFile {
 
   /** Preallocates the file with zeros. Skipped if no buffer is available; the file then grows with each write. */
   #fill(path: string, bytes: number, done: OnDisk): void {
-    const lease = bytes === 0 ? null : this.#context.lease(PIECE_BYTES);
-    if (lease === null) {
+    const arenaRef = bytes === 0 ? null : this.#context.allocate(PIECE_BYTES);
+    if (arenaRef === null) {
       done(null);
       return;
     }
-    lease.bytes.fill(0);
+    arenaRef.bytes.fill(0);
     this.#context.disk.open(path, { mode: 'write', direct: true }, (error, file) => {
       const finish: OnDisk = (failure) => {
-        lease.release();
+        arenaRef.release();
         if (file !== undefined) this.#closeOne(file);
         done(failure);
       };
-      return resume(() => (file === undefined ? finish(error) : this.#fillFrom(file, 0, bytes, lease, finish)));
+      return resume(() => (file === undefined ? finish(error) : this.#fillFrom(file, 0, bytes, arenaRef, finish)));
     });
   }
 
-  #fillFrom(file: DiskFile, position: number, end: number, lease: Lease, done: OnDisk): void {
+  #fillFrom(file: DiskFile, position: number, end: number, arenaRef: ArenaRef, done: OnDisk): void {
     const { disk } = this.#context;
     if (position >= end) {
       disk.sync(file, (error) => resume(() => done(error)));
       return;
     }
-    const piece = lease.bytes.subarray(0, Math.min(PIECE_BYTES, end - position));
+    const piece = arenaRef.bytes.subarray(0, Math.min(PIECE_BYTES, end - position));
     disk.write(file, [piece], position, (error) =>
       resume(() => {
         if (error !== null) done(error);
-        else this.#fillFrom(file, position + piece.length, end, lease, done);
+        else this.#fillFrom(file, position + piece.length, end, arenaRef, done);
       }),
     );
   }

@@ -241,9 +241,9 @@ class JournalActor implements Actor<Inbox> {
   }
 
   #begin(start: JournalStart, packs: PacksStart): void {
-    const memory = this.#context.lease(GROUPS_IN_FLIGHT * GROUP_BYTES_MAX);
+    const memory = this.#context.allocate(GROUPS_IN_FLIGHT * GROUP_BYTES_MAX);
     if (memory === null) {
-      this.#context.whenLeasable(resume(() => this.#begin(start, packs)));
+      this.#context.whenAllocatable(resume(() => this.#begin(start, packs)));
       return;
     }
     this.#start = start;
@@ -306,10 +306,10 @@ class JournalActor implements Actor<Inbox> {
   }
 
   #store(message: JournalRequest & { type: 'store' }, from: Address): void {
-    const { era, lease } = message;
+    const { era, arenaRef } = message;
     if (this.#journal === null) {
       // Partitions only store after `recovered`, so this request was meant for a previous incarnation.
-      lease?.release();
+      arenaRef?.release();
       const reason = fault('UNAVAILABLE', 'the journal is starting');
       this.#context.reply(from, { type: 'storeFailed', era, fault: reason } as JournalResponse);
       return;

@@ -2,7 +2,7 @@
  * Replays the journal to starting partitions. One pass over the files serves many waiting partitions. Files are read in
  * windows, and the next window is read once every partition has consumed the current one.
  */
-import type { Address, Context, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
 import { parseJournalName } from '../../src/core/log/format/paths.ts';
 import type { Holding } from '../../src/core/log/journal/files.ts';
 import type { Journal } from '../../src/core/log/journal/journal.ts';
@@ -145,7 +145,7 @@ export class JournalRecovery {
 
   /** @param lostAt number of the first lost write group. */
   #window(name: string, journal: Journal<Address>, lostAt: number) {
-    return (groups: readonly FoundGroup[], lease: Lease, next: () => void): void => {
+    return (groups: readonly FoundGroup[], arenaRef: ArenaRef, next: () => void): void => {
       for (const [partition, found] of byPartition(groups, this.#serving)) {
         const requester = this.#serving.get(partition) as Requester;
         const { behind, upTo } = requester.files.get(name) ?? NOTHING;
@@ -160,7 +160,14 @@ export class JournalRecovery {
         const durable = journal.durable.get(partition) ?? (0 as Offset);
         this.#holders.add(partition);
         const { hasDamage } = this;
-        const tail: JournalResponse = { type: 'tail', file: name, batches, durable, hasDamage, lease: lease.retain() };
+        const tail: JournalResponse = {
+          type: 'tail',
+          file: name,
+          batches,
+          durable,
+          hasDamage,
+          arenaRef: arenaRef.retain(),
+        };
         this.#context.reply(requester.address, tail);
       }
       this.#next = next;

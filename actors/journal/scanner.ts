@@ -1,5 +1,5 @@
 /** Reads journal files one window at a time, both at startup and to replay them to a restarted partition. */
-import type { Context, Lease } from '../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER } from '../../src/core/log/format/paths.ts';
 import {
@@ -15,7 +15,7 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 
 /** Receives the write groups of one window. Calling `next` releases the window; `next(false)` also ends the scan. */
-type TakeWindow = (groups: readonly FoundGroup[], lease: Lease, next: (proceed?: boolean) => void) => void;
+type TakeWindow = (groups: readonly FoundGroup[], arenaRef: ArenaRef, next: (proceed?: boolean) => void) => void;
 
 export class JournalScanner {
   readonly #context: Context<Continuation>;
@@ -37,7 +37,7 @@ export class JournalScanner {
     let shard = 0;
     let shards = 0;
     let skipped = false;
-    const take: TakeWindow = (found, _lease, next) => {
+    const take: TakeWindow = (found, _arenaRef, next) => {
       for (const group of found) {
         const report = reportGroup(group);
         shard = group.header.shard;
@@ -86,20 +86,20 @@ export class JournalScanner {
 
   #windows(file: DiskFile, size: number, scan: FileScan, position: number, take: TakeWindow, done: () => void): void {
     // The partitions need memory for what is in the window before it can be released.
-    const lease = this.#context.lease(WINDOW_BYTES, 2 * WINDOW_BYTES) ?? this.#context.lease(WINDOW_BYTES_MIN);
-    if (lease === null) {
-      this.#context.whenLeasable(resume(() => this.#windows(file, size, scan, position, take, done)));
+    const arenaRef = this.#context.allocate(WINDOW_BYTES, 2 * WINDOW_BYTES) ?? this.#context.allocate(WINDOW_BYTES_MIN);
+    if (arenaRef === null) {
+      this.#context.whenAllocatable(resume(() => this.#windows(file, size, scan, position, take, done)));
       return;
     }
-    this.#context.disk.read(file, lease.bytes, position, (error, count) =>
+    this.#context.disk.read(file, arenaRef.bytes, position, (error, count) =>
       resume(() => {
         const length = expect(error, count, file.path);
-        const window = lease.bytes.subarray(0, length);
+        const window = arenaRef.bytes.subarray(0, length);
         // Another shard may have truncated the file's torn tail after we read its size.
-        const whole = position + length >= size || length < lease.bytes.length;
+        const whole = position + length >= size || length < arenaRef.bytes.length;
         const found = scan.scan(window, position, whole);
-        take(found.groups, lease, (proceed = true) => {
-          lease.release();
+        take(found.groups, arenaRef, (proceed = true) => {
+          arenaRef.release();
           if (found.ended || !proceed) done();
           else this.#windows(file, size, scan, found.next, take, done);
         });

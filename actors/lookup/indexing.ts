@@ -35,7 +35,7 @@ export function* updateIndex(replica: LocalReplica, { begin, action }: UpdateInd
   while (hasMore && added.length < READS_MAX && run.entries < ENTRIES_MAX) {
     const read = yield* replica.read(run.next, MIB);
     if (read === null || (added.length === 0 && read.next >= read.stable && read.bytes.length < TAIL_BYTES_MIN)) {
-      read?.lease?.release();
+      read?.arenaRef?.release();
       break;
     }
     const { packed, next, lastCrc } = yield* replica.keyEntries(read);

@@ -113,7 +113,7 @@ export class LatestSearch {
         from = Math.max(from + 1, next);
       }
     } finally {
-      read.lease?.release();
+      read.arenaRef?.release();
     }
     // Compaction may have removed the hit, and the read then starts at a later batch.
     first.hits.pop();

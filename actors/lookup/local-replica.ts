@@ -73,7 +73,7 @@ export class LocalReplica {
     return found.offset;
   }
 
-  /** Returns null if the log has no committed batch at the offset. The caller releases the lease. */
+  /** Returns null if the log has no committed batch at the offset. The caller releases the arena reference. */
   *read(offset: number, bytesMax: number, uncommitted = false): Task<Read | null> {
     const read = yield* this.#ask<'records'>({
       type: 'read',
@@ -96,7 +96,7 @@ export class LocalReplica {
       const { next, lastCrc } = chain[count - 1] as KeyRun;
       const read = yield* this.read(next - 1, 1);
       const isCurrent = read !== null && readNextOffset(read.bytes) === next && readCrc(read.bytes) === lastCrc;
-      read?.lease?.release();
+      read?.arenaRef?.release();
       if (isCurrent) return chain.slice(0, count);
     }
     return [];
@@ -107,7 +107,7 @@ export class LocalReplica {
     const [error, result] = yield* wait<[string | null, unknown]>((then) =>
       this.#client.context.run(name, argument, (...outcome) => resume(() => then(outcome))),
     );
-    read?.lease?.release();
+    read?.arenaRef?.release();
     if (error !== null) throw new LookupFailure(fault('OVERLOADED', `the job ${name} failed: ${error}`));
     return result as T;
   }
@@ -122,7 +122,7 @@ export class LocalReplica {
   *keyEntries(read: Read): Task<KeyEntries> {
     if (!isSmall(read.bytes)) return yield* this.job<KeyEntries>('indexKeys', read.bytes, read);
     const entries = keyEntries(read.bytes, AS_IS);
-    read.lease?.release();
+    read.arenaRef?.release();
     return entries;
   }
 

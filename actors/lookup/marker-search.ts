@@ -38,7 +38,7 @@ function* markerStart({ replica, cache }: HitSearch, index: CachedIndex | undefi
   const read = yield* replica.read(hit, 1);
   if (read === null) return null;
   const first = isMarker(read.bytes) ? readBaseOffset(read.bytes) : read.next;
-  read.lease?.release();
+  read.arenaRef?.release();
   if (index !== undefined) cache.keepMarker(index, first, hit);
   return first;
 }

@@ -138,7 +138,7 @@ export class PartitionSearch {
       this.#bytes += found.bytes;
       this.#position = found.next;
     } finally {
-      read.lease?.release();
+      read.arenaRef?.release();
     }
   }
 }

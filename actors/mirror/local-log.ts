@@ -43,7 +43,7 @@ export function* readLocal(
     return { bytes: NO_BYTES, next: from, begin, end };
   }
   const fetched = new Uint8Array(read.bytes);
-  read.lease?.release();
+  read.arenaRef?.release();
   const omitted = omit && (yield* omit([...committedIn(fetched, read.aborted ?? [])]));
   const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
   const { bytes, next, obstacle } = toCopyable(fetched, read.aborted ?? [], limits, host.crc32c);

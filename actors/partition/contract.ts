@@ -3,7 +3,7 @@
  * offset and `end` is the high watermark (`records`) or the last stable offset (`measured`, `described`).
  */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Expiry } from '../../src/core/log/partition/retention.ts';
 import type { Aborted } from '../../src/core/log/producers/transactions.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
@@ -75,7 +75,7 @@ type PartitionCall =
       readonly request: number;
       readonly acks: Acks;
       readonly bytes: Uint8Array;
-      readonly lease?: Lease | undefined;
+      readonly arenaRef?: ArenaRef | undefined;
       /**
        * Set for transactional batches. With `joins`, the first batch adds the partition to the transaction (KIP-890).
        */
@@ -207,7 +207,7 @@ export type PartitionResponse =
       /** Offset after the last returned batch, or the requested offset if the result is empty. */
       readonly next: Offset;
       readonly bytes: Uint8Array;
-      readonly lease?: Lease | undefined;
+      readonly arenaRef?: ArenaRef | undefined;
       /** From partition 0 of an ordered topic that has several. */
       readonly ticket?: Ticket;
       /** The offset that was asked for, which for a standing watch is the previous reply's `next`. Absent in earlier releases. */

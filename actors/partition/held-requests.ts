@@ -28,7 +28,7 @@ export class HeldRequests<R extends PartitionRequest = PartitionRequest> {
   add(held: Held<R>): void {
     const { message } = held;
     this.#held.push(held);
-    if (message.type !== 'append' || message.lease === undefined) return;
+    if (message.type !== 'append' || message.arenaRef === undefined) return;
     this.#bytes += message.bytes.length;
     this.#budget.note(this, this.#bytes);
   }

@@ -172,7 +172,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
         this.#onDeleted();
         break;
       case 'tail':
-        if (this.#recovery === null) message.lease.release();
+        if (this.#recovery === null) message.arenaRef.release();
         else this.#recovery.tail(message);
         break;
       case 'recovered':
@@ -565,7 +565,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
 
   /** Queued appends must not pin all memory, because partition and journal recovery need some to finish. */
   #mayWait(message: PartitionRequest): boolean {
-    return message.type !== 'append' || message.lease === undefined || !this.#init.pendingAppends.isFull;
+    return message.type !== 'append' || message.arenaRef === undefined || !this.#init.pendingAppends.isFull;
   }
 
   /** A log that has lost its files must continue after the hidden offsets, or its new records would be hidden too. */
@@ -665,7 +665,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   }
 
   #refuse(message: PartitionRequest, from: Address, reason: Fault): void {
-    if (message.type === 'append') message.lease?.release();
+    if (message.type === 'append') message.arenaRef?.release();
     if (message.type === 'unwatch' || message.type === 'taken') return;
     if (message.type === 'append' && isSilent(message)) return;
     this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } as PartitionResponse);
@@ -764,17 +764,18 @@ export function makePartition(
 
 /** Gives a log its checksum function and an allocator backed by the shard's arena. */
 function logTools(
-  context: Pick<Context<never>, 'lease' | 'shard'>,
+  context: Pick<Context<never>, 'allocate' | 'shard'>,
   partition: PartitionId,
   engine: Engine,
   { crc32c, journalFileBytes, packs, partitionMemory, batchBytesLimit = Number.POSITIVE_INFINITY }: StorageInit,
 ): Tools {
-  if (engine !== 'memory') return { crc32c, batchBytesLimit, lease: (length) => packs.leaseBeside(context, length) };
+  if (engine !== 'memory')
+    return { crc32c, batchBytesLimit, allocate: (length) => packs.allocateBeside(context, length) };
   // An in-memory log frees memory only through retention, so it must leave one journal file's worth of the arena free.
   return {
     crc32c,
     batchBytesLimit,
-    lease: (length) => context.lease(length, journalFileBytes),
+    allocate: (length) => context.allocate(length, journalFileBytes),
     claim: partitionMemory.claim(partition),
   };
 }

@@ -1,6 +1,6 @@
 /** The messages of the plugin gateway, which connects the actors with the plugin host on the main thread. */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../src/model/connectors.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
@@ -104,7 +104,7 @@ export type PluginCall =
 export interface PluginCallFields {
   readonly call: PluginCall;
   readonly bytes?: Uint8Array;
-  readonly lease?: Lease;
+  readonly arenaRef?: ArenaRef;
   /** Replaces `bytes` for heap data, which could be too large for a ring between shards. */
   readonly payload?: Uint8Array;
 }

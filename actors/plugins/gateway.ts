@@ -109,7 +109,7 @@ class PluginGateway implements Actor<Inbox> {
     switch (message.type) {
       case 'pluginCall':
         this.#enqueue(message.call, message.bytes ?? message.payload ?? NO_BYTES, caller);
-        message.lease?.release();
+        message.arenaRef?.release();
         break;
       case 'takeWork':
         this.#poll = caller;

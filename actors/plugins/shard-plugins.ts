@@ -1,6 +1,6 @@
 /** A shard's view of the node's plugins and schema bindings, and its way to call them. */
 
-import type { Context, Lease } from '../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { Asker } from '../../runtime/ask.ts';
 import { encodeFailed, FAILED_RECORD_HINT } from '../../src/model/failed-records.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -85,7 +85,7 @@ export class ShardPlugins {
     return isHostBehind ? { ...call, addedVersion } : call;
   }
 
-  /** Takes ownership of the lease. */
+  /** Takes ownership of the arena reference. */
   call<T>(actor: Asker, fields: PluginCallFields, deadline: number, then: (outcome: PluginOutcome<T>) => void): void {
     actor.ask<PluginGatewayRequest, PluginResult<T>>(
       pluginGatewayAddress(this.#metadata.node),
@@ -95,18 +95,18 @@ export class ShardPlugins {
     );
   }
 
-  /** Takes ownership of the lease. `then` gets the rewritten batch, or undefined if no record has changed. */
+  /** Takes ownership of the arena reference. `then` gets the rewritten batch, or undefined if no record has changed. */
   interceptBatch(
     actor: Asker,
     intercept: InterceptCall,
     origin: RecordOrigin,
     batch: Uint8Array,
-    lease: Lease | undefined,
+    arenaRef: ArenaRef | undefined,
     deadline: number,
     then: (result: Result<Uint8Array | undefined>) => void,
   ): void {
     const call = { ...intercept, origins: [[0, origin]] } as const;
-    const fields = lease ? { call, bytes: batch, lease } : { call, payload: batch };
+    const fields = arenaRef ? { call, bytes: batch, arenaRef } : { call, payload: batch };
     this.call<readonly Rejection[]>(actor, fields, deadline, ({ result, batch: rewritten }) => {
       if (result.ok && result.value.length > 0) then({ ok: false, fault: rejectionFault(result.value, origin) });
       else then(result.ok ? ok(rewritten) : result);

@@ -136,7 +136,7 @@ export class Admission {
       { ...call, remainder: remainderOf(slot, origin), timeoutMs: slot.deadline - context.monotonic() },
       origin,
       slot.bytes,
-      slot.lease?.retain(),
+      slot.arenaRef?.retain(),
       slot.deadline,
       intercepted,
     );
@@ -202,12 +202,12 @@ export class Admission {
 
   /** Copies a rewritten batch into arena memory. */
   #replace(slot: Slot, bytes: Uint8Array): Fault | null {
-    const lease = this.#tools.context.lease(bytes.length);
-    if (lease === null) return fault('OVERLOADED', 'no memory is free for a rewritten batch');
-    copyBytes(lease.bytes, 0, bytes);
-    slot.lease?.release();
-    slot.lease = lease;
-    slot.bytes = lease.bytes;
+    const arenaRef = this.#tools.context.allocate(bytes.length);
+    if (arenaRef === null) return fault('OVERLOADED', 'no memory is free for a rewritten batch');
+    copyBytes(arenaRef.bytes, 0, bytes);
+    slot.arenaRef?.release();
+    slot.arenaRef = arenaRef;
+    slot.bytes = arenaRef.bytes;
     return null;
   }
 

@@ -1,6 +1,6 @@
 /** The messages of a shard's produce stage. `→` names the reply. */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
@@ -17,7 +17,7 @@ export interface Produce {
   /** Undefined if no rights are to be checked. */
   readonly principal: Principal | undefined;
   /** Holds all batches. Undefined for a small request on the heap. */
-  readonly lease: Lease | undefined;
+  readonly arenaRef: ArenaRef | undefined;
 }
 
 export interface Produced {
@@ -45,7 +45,7 @@ export interface Relay {
   readonly type: 'relay';
   readonly rows: readonly RelayRow[];
   readonly bytes: Uint8Array;
-  readonly lease: Lease | undefined;
+  readonly arenaRef: ArenaRef | undefined;
 }
 
 export type RelayedRow =

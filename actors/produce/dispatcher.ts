@@ -3,7 +3,7 @@
  * when it times out or its recipient terminates. Batches for another shard go through that shard's stage, many per message.
  */
 
-import type { Address, Context, Down, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef, Context, Down } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import { downFault, lateFault } from '../../runtime/ask.ts';
 import { readRecordCount } from '../../src/model/batch.ts';
@@ -20,7 +20,7 @@ export interface Append {
   readonly log: PartitionId;
   readonly bytes: Uint8Array;
   /** The dispatcher takes ownership. */
-  readonly lease: Lease | undefined;
+  readonly arenaRef: ArenaRef | undefined;
   readonly acks: Acks;
   readonly transaction: ProduceRequest['transaction'];
   readonly follows: boolean;
@@ -185,7 +185,7 @@ export class Dispatcher {
   }
 
   #sendOne(route: Route, append: Append): boolean {
-    const { bytes, lease, transaction } = append;
+    const { bytes, arenaRef, transaction } = append;
     // A partition does not reply to `none`. On a standalone node, `leader` means the same as `all`.
     const acks = append.acks === 'all' || this.#context.peers === null ? 'all' : 'leader';
     const follows = append.follows || undefined;
@@ -195,7 +195,7 @@ export class Dispatcher {
       request: -(this.#number + 1),
       acks,
       bytes,
-      lease,
+      arenaRef,
       transaction,
       follows,
     };
@@ -204,27 +204,33 @@ export class Dispatcher {
     return true;
   }
 
-  /** Sends the queued batches from `from` on that one lease covers, and returns their number. */
+  /** Sends the queued batches from `from` on that one arena reference covers, and returns their number. */
   #relay(route: Route, from: number): number {
-    const { bytes: first, lease } = route.queue[from] as Append;
+    const { bytes: first, arenaRef } = route.queue[from] as Append;
     const now = this.#context.monotonic();
     const rows: RelayRow[] = [];
     let end = 0;
     let idChars = 0;
     for (let index = from; index < route.queue.length && rows.length < ROWS_MAX; index++) {
-      const { log, bytes, lease: own, acks, deadline, follows, transaction } = route.queue[index] as Append;
+      const { log, bytes, arenaRef: own, acks, deadline, follows, transaction } = route.queue[index] as Append;
       const at = bytes.byteOffset - first.byteOffset;
       idChars += transaction?.id.length ?? 0;
-      if (index > from && (idChars > ID_CHARS_MAX || own === undefined || !lease?.sharesSlot?.(own) || at < end)) break;
+      if (index > from && (idChars > ID_CHARS_MAX || own === undefined || !arenaRef?.sharesSlot?.(own) || at < end))
+        break;
       const timeoutMs = Math.ceil(deadline - now);
       rows.push([this.#number + 1 + rows.length, log, at, bytes.length, acks, timeoutMs, follows, transaction ?? null]);
       end = at + bytes.length;
     }
-    const message: Relay = { type: 'relay', rows, bytes: new Uint8Array(first.buffer, first.byteOffset, end), lease };
+    const message: Relay = {
+      type: 'relay',
+      rows,
+      bytes: new Uint8Array(first.buffer, first.byteOffset, end),
+      arenaRef,
+    };
     if (this.#context.send(route.address, message) === 'full') return 0;
     for (let index = from; index < from + rows.length; index++) {
       const append = route.queue[index] as Append;
-      if (index > from) append.lease?.release();
+      if (index > from) append.arenaRef?.release();
       this.#track(route, append);
     }
     return rows.length;
@@ -279,7 +285,7 @@ export class Dispatcher {
   #failQueued(route: Route, matches: (append: Append) => boolean, reasonOf: (append: Append) => Fault): void {
     route.queue = route.queue.filter((append) => {
       if (!matches(append)) return true;
-      append.lease?.release();
+      append.arenaRef?.release();
       append.refused(reasonOf(append));
       return false;
     });

@@ -159,13 +159,13 @@ class ProduceStage implements Actor<Inbox> {
   #accept(submission: Submission, monotonic: number, now: number): void {
     const { message, from } = submission;
     if (message.source.isClosed) {
-      message.lease?.release();
+      message.arenaRef?.release();
       return;
     }
     const { acks, tellRefused, parts } = message.ask;
     const full = parts.length > FEW_PARTITIONS ? this.#charge(submission) : null;
     if (parts.length === 0 || full !== null) {
-      message.lease?.release();
+      message.arenaRef?.release();
       const reply: Produced['reply'] =
         full === null ? { call: 'produce', parts: [] } : { call: 'refused', fault: full };
       if (full !== null && message.source.protocol !== undefined)
@@ -239,7 +239,7 @@ class ProduceStage implements Actor<Inbox> {
     const refusal = isElsewhere ? this.#metadata.notLeader(log) : slot.fault;
     if (refusal !== null) {
       if (refusal.retryable && log !== NO_LOG && bytes.length >= BATCH_HEADER_BYTES) source.sending(log, bytes);
-      slot.lease?.release();
+      slot.arenaRef?.release();
       slot.refused(refusal);
       return;
     }

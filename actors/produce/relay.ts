@@ -1,6 +1,6 @@
 /** Appends the batches that other shards' stages send for this shard's partitions, and reports the outcomes in bulk. */
 
-import type { Address, Context, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import type { Acks } from '../../src/requests/request.ts';
@@ -23,14 +23,14 @@ export class Relays {
     this.#dispatcher = dispatcher;
   }
 
-  receive({ rows, bytes, lease }: Relay, from: Address): void {
+  receive({ rows, bytes, arenaRef }: Relay, from: Address): void {
     const known = this.#origins.get(from.name);
     const origin = known?.address.incarnation === from.incarnation ? known : { address: from, outcomes: [] };
     this.#origins.set(from.name, origin);
     const now = this.#context.monotonic();
     for (const row of rows)
-      this.#dispatcher.send(new RelayedAppend(origin, row, bytes, lease?.retain(), now), this.#context.node);
-    lease?.release();
+      this.#dispatcher.send(new RelayedAppend(origin, row, bytes, arenaRef?.retain(), now), this.#context.node);
+    arenaRef?.release();
   }
 
   /** Call at the end of each turn. */
@@ -47,7 +47,7 @@ export class Relays {
 class RelayedAppend implements Append {
   readonly log: PartitionId;
   readonly bytes: Uint8Array;
-  readonly lease: Lease | undefined;
+  readonly arenaRef: ArenaRef | undefined;
   readonly acks: Acks;
   readonly transaction: Append['transaction'];
   readonly follows: boolean;
@@ -56,13 +56,13 @@ class RelayedAppend implements Append {
   readonly #origin: Origin;
   readonly #request: number;
 
-  constructor(origin: Origin, row: RelayRow, all: Uint8Array, lease: Lease | undefined, monotonic: number) {
+  constructor(origin: Origin, row: RelayRow, all: Uint8Array, arenaRef: ArenaRef | undefined, monotonic: number) {
     const [request, log, at, length, acks, timeoutMs, follows, transaction] = row;
     this.#origin = origin;
     this.#request = request;
     this.log = log;
     this.bytes = all.subarray(at, at + length);
-    this.lease = lease;
+    this.arenaRef = arenaRef;
     this.acks = acks;
     this.transaction = transaction ?? undefined;
     this.follows = follows;

@@ -1,6 +1,6 @@
 /** A produce request on its way through the stage, with one slot for each of its batches. */
 
-import type { Address, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import { NO_PRODUCER } from '../../src/model/batch.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type Timestamp } from '../../src/model/ids.ts';
@@ -43,12 +43,12 @@ export class Submission {
     this.#finished = finished;
   }
 
-  /** Passes the message's lease to the slots. The request must have at least one part. */
+  /** Passes the message's arena reference to the slots. The request must have at least one part. */
   open(monotonic: number): void {
-    const { ask, lease } = this.message;
+    const { ask, arenaRef } = this.message;
     const slots = new Array<Slot>(ask.parts.length);
     for (let index = 0; index < slots.length; index++)
-      slots[index] = new Slot(this, ask.parts[index] as Part, index === 0 ? lease : lease?.retain());
+      slots[index] = new Slot(this, ask.parts[index] as Part, index === 0 ? arenaRef : arenaRef?.retain());
     this.slots = slots;
     this.deadline = monotonic + (ask.acks === 'none' ? WAIT_MS_MAX : ask.timeoutMs);
     this.#unsettled = slots.length;
@@ -76,7 +76,7 @@ export class Slot implements Append {
   readonly key: TopicKey;
   readonly partition: PartitionIndex;
   bytes: Uint8Array;
-  lease: Lease | undefined;
+  arenaRef: ArenaRef | undefined;
   topic: Topic | undefined = undefined;
   log = NO_LOG;
   /** Once it is set, the remaining steps skip the slot. */
@@ -91,12 +91,12 @@ export class Slot implements Append {
   beginOffset = id<Offset>(0);
   appendedAt: Timestamp | null = null;
 
-  constructor(submission: Submission, { topic, partition, batch }: Part, lease: Lease | undefined) {
+  constructor(submission: Submission, { topic, partition, batch }: Part, arenaRef: ArenaRef | undefined) {
     this.submission = submission;
     this.key = topic;
     this.partition = partition;
     this.bytes = batch;
-    this.lease = lease;
+    this.arenaRef = arenaRef;
   }
 
   /** Without acks, the outcome still frees the request's place in its connection, which is the back-pressure. */

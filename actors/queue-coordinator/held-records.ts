@@ -109,7 +109,7 @@ export class HeldRecords {
       const response = yield* wait<PartitionReply<'records'>>((then) => client.readBatch(RELOCATION_LOG, offset, then));
       if (response.type === 'refused') continue;
       const pieces = piecesIn(response.bytes, offset, queue, page, init.codec);
-      response.lease?.release();
+      response.arenaRef?.release();
       if (pieces !== null) return pieces;
     }
     return null;

@@ -159,14 +159,14 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       return;
     }
     if (departure.step === 'saving') {
-      message.lease?.release();
+      message.arenaRef?.release();
       return;
     }
     engine.readClock();
     if (message.type === 'queueRequest' || message.type === 'retentionQuery' || message.type === 'handOver')
       this.#admit(message as Incoming, from);
     else if (message.type === 'drain') this.#drain();
-    else if (this.#phase === 'draining') message.lease?.release();
+    else if (this.#phase === 'draining') message.arenaRef?.release();
     else if (message.type === 'sharedReadEnded') engine.reader.wakeJoined();
     else this.#client.receive(message);
     if (message.type === 'down' && this.#phase === 'serving') {

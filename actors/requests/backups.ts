@@ -134,10 +134,10 @@ function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
   if (refusal !== null) return { ok: false, fault: refusal };
   const read = yield* askLog<'records'>(context, asked, { type: 'read', offset, bytesMax, uncommitted: true });
   if (read.ok) {
-    const { begin, bytes, lease } = read.value;
+    const { begin, bytes, arenaRef } = read.value;
     // Retention may have passed the offset during the read, which leaves the batches valid.
     const reply = { call: 'readLog', begin: begin > offset ? offset : begin, bytes: new Uint8Array(bytes) } as const;
-    lease?.release();
+    arenaRef?.release();
     return ok(reply);
   }
   if (read.fault.code !== 'OFFSET_OUT_OF_RANGE') return read;

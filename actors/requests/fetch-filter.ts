@@ -38,9 +38,9 @@ export class FetchFilter {
   before(then: OnRead): OnRead {
     return (response) => {
       if (response.type === 'refused' || response.bytes.length === 0) return then(response);
-      const { lease, bytes, ...read } = response;
+      const { arenaRef, bytes, ...read } = response;
       this.#withLayouts(bytes, this.#schemaIds, new Map(), (filtered) => {
-        lease?.release();
+        arenaRef?.release();
         if (filtered.ok) then({ ...read, ...filtered.value, scannedBytes: bytes.length });
         else then({ type: 'refused', request: read.request, fault: filtered.fault });
       });

@@ -3,7 +3,7 @@
  * memory to the socket without a copy.
  */
 
-import type { Lease } from '../../runtime/actor.ts';
+import type { ArenaRef } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import { epochRefusal } from '../../src/model/epoch-history.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -40,7 +40,7 @@ interface Waiting {
 /** A fetch session and its pending requests. */
 class OpenSession {
   readonly number: number;
-  readonly machine: FetchSession<Lease>;
+  readonly machine: FetchSession<ArenaRef>;
   /** Keyed by token: the active fetch and at most one queued behind it. */
   readonly waiting = new NumberMap<Waiting>();
   busy = false;
@@ -70,8 +70,8 @@ function recheck(context: RequestContext, { topic, id, leaderEpoch }: FetchParti
   return context.denyRead?.(topic) ?? epochRefusal(leaderEpoch, epoch);
 }
 
-type Read = Extract<FetchEffect<Lease>, { readonly type: 'read' }>;
-type Watch = Extract<FetchEffect<Lease>, { readonly type: 'watch' }>;
+type Read = Extract<FetchEffect<ArenaRef>, { readonly type: 'read' }>;
+type Watch = Extract<FetchEffect<ArenaRef>, { readonly type: 'watch' }>;
 
 export class Fetches {
   readonly #context: RequestContext;
@@ -210,7 +210,7 @@ export class Fetches {
     this.#releaseBudget(session);
   }
 
-  #perform(session: OpenSession, effect: FetchEffect<Lease>): void {
+  #perform(session: OpenSession, effect: FetchEffect<ArenaRef>): void {
     switch (effect.type) {
       case 'locate':
         this.#locate(session, effect.of);
@@ -300,9 +300,9 @@ export class Fetches {
           const denied = this.#context.denyRead?.(of.topic);
           if (response.type === 'refused') session.machine.failed(of, response.fault);
           else if (denied) {
-            response.lease?.release();
+            response.arenaRef?.release();
             session.machine.failed(of, denied);
-          } else if (session.machine.records(of, response, response.lease)) {
+          } else if (session.machine.records(of, response, response.arenaRef)) {
             this.#bytesHeld += response.bytes.length;
             if (response.next < response.end) this.#queueHint(of);
           }
@@ -351,7 +351,7 @@ export class Fetches {
     this.#context.actor.tell<PartitionRequest>(this.#address(of), { type: 'unwatch', request: number });
   }
 
-  #respond(session: OpenSession, effect: Extract<FetchEffect<Lease>, { readonly type: 'answer' }>): void {
+  #respond(session: OpenSession, effect: Extract<FetchEffect<ArenaRef>, { readonly type: 'answer' }>): void {
     const waiting = session.waiting.take(effect.token);
     assert(waiting !== undefined, 'a fetch must get exactly one response');
     this.#context.actor.forget(waiting.alarm);

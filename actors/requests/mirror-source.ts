@@ -125,7 +125,7 @@ function* read(context: RequestContext, log: PartitionId, offset: number): Handl
   );
   if (!found.ok) return found;
   const bytes = new Uint8Array(found.value.bytes);
-  found.value.lease?.release();
+  found.value.arenaRef?.release();
   return ok({ bytes });
 }
 
@@ -138,7 +138,7 @@ function* batch(context: RequestContext, name: string, partition: number, from: 
   const found = yield* askLog<'records'>(context, { topic: topic.id, log }, request);
   if (!found.ok) return found;
   const stored = new Uint8Array(found.value.bytes);
-  found.value.lease?.release();
+  found.value.arenaRef?.release();
   const limits = { from, batchBytesMax: Number.POSITIVE_INFINITY };
   const { bytes } = toCopyable(stored, found.value.aborted ?? [], limits, context.crc32c);
   if (bytes.length === 0) return failed('OFFSET_OUT_OF_RANGE', `there is no batch at offset ${from}`);

@@ -1,6 +1,6 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 
-import type { Address, Context, Lease } from '../../runtime/actor.ts';
+import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
 import type { BrokerTime } from '../../runtime/broker-time.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
@@ -127,9 +127,9 @@ export interface RequestContext extends RequestServices, RequestSource {
  * Completes a request, exactly once. `reply` is null if the client expects no response. `holds` pins the reply's
  * buffers; the receiver releases them after writing.
  */
-export type Done = (reply: Reply | null, holds: readonly Lease[]) => void;
+export type Done = (reply: Reply | null, holds: readonly ArenaRef[]) => void;
 
-export const NO_HOLDS: readonly Lease[] = [];
+export const NO_HOLDS: readonly ArenaRef[] = [];
 
 /** Timeout for requests to other actors. Produce uses the client's timeout instead. */
 export const RESPONSE_MS_MAX = 30_000;

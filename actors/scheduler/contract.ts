@@ -11,7 +11,7 @@ import {
 import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 
-/** → `schedulingDone` or `refused`. The scheduler takes ownership of a batch, which must not be in leased memory. */
+/** → `schedulingDone` or `refused`. The scheduler takes ownership of a batch, which must not be in arena memory. */
 export interface SchedulerRequest {
   readonly type: 'scheduling';
   readonly request: number;

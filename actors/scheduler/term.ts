@@ -114,7 +114,7 @@ export class Term {
     const settle = (response: PartitionResponse): void => {
       if (!this.#ended)
         then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>));
-      if (response.type === 'records') response.lease?.release();
+      if (response.type === 'records') response.arenaRef?.release();
     };
     this.services.client.partition(partition, message, settle);
   }

@@ -532,9 +532,9 @@ export class StateLog<Entry> {
     else this.#readNext();
   }
 
-  *#apply({ bytes, lease, next }: RecordsResponse): Generator<void> {
+  *#apply({ bytes, arenaRef, next }: RecordsResponse): Generator<void> {
     const error = this.#replay && (yield* this.#replay.addInSteps(bytes, this.#next));
-    lease?.release();
+    arenaRef?.release();
     if (error !== null) return this.#fail(error);
     this.#proposals.noteRead(bytes.length);
     this.#context.count('state_records_replayed', Math.max(0, next - this.#next));

@@ -163,7 +163,7 @@ export class Replay<Entry> {
     return true;
   }
 
-  /** Copies, because decoded byte fields would otherwise point into the leased read buffer. */
+  /** Copies, because decoded byte fields would otherwise point into the read buffer in the arena. */
   #decode(bytes: Uint8Array | null): unknown {
     return bytes && this.#codec.decode(new Uint8Array(bytes));
   }

@@ -4,7 +4,7 @@ import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
-import type { Address, Down, Lease, Message, Timer } from '../actor.ts';
+import type { Address, ArenaRef, Down, Message, Timer } from '../actor.ts';
 import { type Answer, type Continuation, downFault, lateFault, type OpenAsks, type Refused } from '../ask.ts';
 import type { KernelContext, KernelRouter } from './host.ts';
 
@@ -91,7 +91,10 @@ export class Asks implements OpenAsks {
   ask(to: Retry['to'], message: Message, settle: Open['settle'], deadline: number, retryMs?: number): number {
     const request = ++this.#context.lastRequest;
     const retry = retryMs === undefined ? undefined : { to, message, deadline, afterMs: retryMs };
-    assert(retry === undefined || message.lease === undefined, 'a request with a lease cannot be repeated');
+    assert(
+      retry === undefined || message.arenaRef === undefined,
+      'a request with an arena reference cannot be repeated',
+    );
     const open: Open = { target: null, dueAt: deadline, settle, retry };
     this.#open.set(request, open);
     this.#send(request, open, to, message);
@@ -143,7 +146,7 @@ export class Asks implements OpenAsks {
     const dropped = target.held.splice(0);
     const asked = this.#openWhere((open) => open.target === target);
     for (const { message: lost, request } of dropped) {
-      lost.lease?.release();
+      lost.arenaRef?.release();
       if (request === 0) this.#leave(target);
     }
     return continuation(() => {
@@ -349,21 +352,21 @@ export class Answered implements Continuation {
     this.#asks = asks;
   }
 
-  get lease(): Lease | undefined {
-    return this.answer.lease;
+  get arenaRef(): ArenaRef | undefined {
+    return this.answer.arenaRef;
   }
 
   run(): void {
-    if (!this.#asks?.answered(this.answer)) this.lease?.release();
+    if (!this.#asks?.answered(this.answer)) this.arenaRef?.release();
   }
 }
 
 const continuation = (run: () => void): Continuation => ({ type: 'resume', run });
 const refused = (request: number, why: Fault): Refused => ({ type: 'refused', request, fault: why });
 
-/** Removes an unsent request from the queue and releases its lease. Returns false if it was already sent. */
+/** Removes an unsent request from the queue and releases its arena reference. Returns false if it was already sent. */
 function dropHeld({ held }: Target, request: number): boolean {
   const at = held.findIndex((one) => one.request === request);
-  if (at >= 0) held.splice(at, 1)[0]?.message.lease?.release();
+  if (at >= 0) held.splice(at, 1)[0]?.message.arenaRef?.release();
   return at >= 0;
 }

@@ -9,7 +9,7 @@
 
 import { assert, FatalError } from '../../src/model/assert.ts';
 import type { Actor, ActorSummary, ActorVisitor, Address, Down, Drain, Kind, Message } from '../actor.ts';
-import { asArenaLease } from '../memory/arena-lease.ts';
+import { asKernelRef } from '../memory/arena-ref.ts';
 import type { TimerHandle } from '../ports.ts';
 import { ActorContext } from './context.ts';
 import type { Host, KernelCell, KernelContext } from './host.ts';
@@ -141,7 +141,7 @@ export class Cell implements KernelCell {
     // An actor that has messages is in the run queue.
     if (this.queued && (this.kind.gathers ? this.mailbox.hasRequests : this.mailbox.length > 0)) return false;
     const context = this.#context as ActorContext;
-    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(context.resources);
+    if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(context.resources);
     this.#isRunning = true;
     try {
       const taken = isReply ? context.wrapAnswer(message) : message;
@@ -174,7 +174,7 @@ export class Cell implements KernelCell {
 
   #handle(message: Message, from: Address): void {
     const context = this.#context as ActorContext;
-    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(context.resources);
+    if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(context.resources);
     try {
       if (this.mailbox.isReply) context.passReply(this.#actor as Actor, message, from);
       else (this.#actor as Actor).receive(message, from);
@@ -406,8 +406,8 @@ export class Cell implements KernelCell {
 
   // ---- inspection
 
-  holdsLeaseOn(arena: number): boolean {
-    return this.#context?.resources.holdsLeaseOn(arena) ?? false;
+  holdsArenaRefOn(arena: number): boolean {
+    return this.#context?.resources.holdsArenaRefOn(arena) ?? false;
   }
 
   visit(visit: ActorVisitor): void {

@@ -10,8 +10,8 @@ import type {
   ActorSummary,
   ActorVisitor,
   Address,
+  ArenaRef,
   Down,
-  Lease,
   Message,
   Peers,
   Sent,
@@ -182,16 +182,16 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#cell.inSteps(this, work);
   }
 
-  lease(length: number, spareBytes = 0): Lease | null {
+  allocate(length: number, spareBytes = 0): ArenaRef | null {
     this.#assertAlive();
-    const lease = this.#host.arena.lease(length, spareBytes);
-    lease?.moveTo(this.resources);
-    return lease;
+    const arenaRef = this.#host.arena.allocate(length, spareBytes);
+    arenaRef?.moveTo(this.resources);
+    return arenaRef;
   }
 
-  whenLeasable(message: Message): void {
+  whenAllocatable(message: Message): void {
     this.#assertAlive();
-    this.#host.whenLeasable(this, message);
+    this.#host.whenAllocatable(this, message);
   }
 
   run(job: string, argument: unknown, toMessage: (error: string | null, result: unknown) => Message): void {

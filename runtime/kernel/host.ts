@@ -68,7 +68,7 @@ export interface Host {
   /** Returns false once shutdown has reached this kind's phase. */
   starts(kind: Kind): boolean;
   spawn(parent: KernelCell, kind: string, key: string, init: unknown): Address;
-  whenLeasable(context: KernelContext, message: Message): void;
+  whenAllocatable(context: KernelContext, message: Message): void;
   /** Unregisters a cell that will not restart, which frees its name. */
   gone(cell: KernelCell): void;
   /** Fails the whole shard. Called when a top-level actor escalates. */

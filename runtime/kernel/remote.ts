@@ -9,7 +9,7 @@ export interface Remote extends Peers {
    * earlier process cannot reach its namesake.
    */
   readonly incarnationBase: number;
-  /** Takes the message's lease only when it returns `sent`. Only requests can get `full`. */
+  /** Takes the message's arena reference only when it returns `sent`. Only requests can get `full`. */
   transmit(kind: number, to: Address, from: Address, message: Message): 'sent' | 'full' | 'unreachable';
   whenWritable(to: Address, from: Address, notify: () => void): void;
   /** Called at the end of each turn. */

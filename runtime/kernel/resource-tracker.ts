@@ -1,10 +1,11 @@
 /**
- * Tracks the leases, timers, files, sockets, listeners and pending operations of one actor incarnation. When it ends,
- * timers, sockets and listeners are closed immediately. Memory and files are released after all pending I/O completes.
+ * Tracks the arena references, timers, files, sockets, listeners and pending operations of one actor incarnation. When
+ * it ends, timers, sockets and listeners are closed immediately. Memory and files are released after all pending I/O
+ * completes.
  */
 import { assert } from '../../src/model/assert.ts';
 import type { Message, Timer } from '../actor.ts';
-import type { ArenaLease, LeaseKeeper } from '../memory/arena-lease.ts';
+import type { KernelArenaRef, RefKeeper } from '../memory/arena-ref.ts';
 import type { Clock, DiskFile, Listening, Ports, Socket, TimerHandle } from '../ports.ts';
 
 /** Time a peer gets to read remaining data after a graceful close. Must exceed the socket's own linger time. */
@@ -16,6 +17,7 @@ interface TimerTarget {
 }
 
 export interface ResourceCounts {
+  /** Arena references. The name is part of the output of `inspect`. */
   readonly leases: number;
   readonly timers: number;
   readonly files: number;
@@ -23,10 +25,10 @@ export interface ResourceCounts {
   readonly operations: number;
 }
 
-export class ResourceTracker implements LeaseKeeper {
-  /** Head of an intrusive linked list, which is cheap to update for every message that carries a lease. */
-  #leases: ArenaLease | null = null;
-  #leaseCount = 0;
+export class ResourceTracker implements RefKeeper {
+  /** Head of an intrusive linked list, which is cheap to update for every message that carries an arena reference. */
+  #arenaRefs: KernelArenaRef | null = null;
+  #arenaRefCount = 0;
   // The sets below are created lazily, because most actors never need them.
   readonly #timers = new TimerList();
   #files: Set<DiskFile> | null = null;
@@ -46,7 +48,7 @@ export class ResourceTracker implements LeaseKeeper {
 
   get held(): ResourceCounts {
     return {
-      leases: this.#leaseCount,
+      leases: this.#arenaRefCount,
       timers: this.#timers.size,
       files: this.#files?.size ?? 0,
       sockets: this.#socketCount,
@@ -54,29 +56,30 @@ export class ResourceTracker implements LeaseKeeper {
     };
   }
 
-  // ---- leases
+  // ---- arena references
 
-  keep(lease: ArenaLease): void {
-    assert(!this.#released, 'cannot track a lease after the actor has ended');
-    lease.previous = null;
-    lease.next = this.#leases;
-    if (this.#leases !== null) this.#leases.previous = lease;
-    this.#leases = lease;
-    this.#leaseCount += 1;
+  keep(arenaRef: KernelArenaRef): void {
+    assert(!this.#released, 'cannot track an arena reference after the actor has ended');
+    arenaRef.previous = null;
+    arenaRef.next = this.#arenaRefs;
+    if (this.#arenaRefs !== null) this.#arenaRefs.previous = arenaRef;
+    this.#arenaRefs = arenaRef;
+    this.#arenaRefCount += 1;
   }
 
-  /** The lease must belong to this tracker. */
-  forget(lease: ArenaLease): void {
-    if (lease.previous === null) this.#leases = lease.next;
-    else lease.previous.next = lease.next;
-    if (lease.next !== null) lease.next.previous = lease.previous;
-    lease.previous = null;
-    lease.next = null;
-    this.#leaseCount -= 1;
+  /** The arena reference must belong to this tracker. */
+  forget(arenaRef: KernelArenaRef): void {
+    if (arenaRef.previous === null) this.#arenaRefs = arenaRef.next;
+    else arenaRef.previous.next = arenaRef.next;
+    if (arenaRef.next !== null) arenaRef.next.previous = arenaRef.previous;
+    arenaRef.previous = null;
+    arenaRef.next = null;
+    this.#arenaRefCount -= 1;
   }
 
-  holdsLeaseOn(arena: number): boolean {
-    for (let lease = this.#leases; lease !== null; lease = lease.next) if (lease.home.index === arena) return true;
+  holdsArenaRefOn(arena: number): boolean {
+    for (let arenaRef = this.#arenaRefs; arenaRef !== null; arenaRef = arenaRef.next)
+      if (arenaRef.home.index === arena) return true;
     return false;
   }
 
@@ -199,7 +202,7 @@ export class ResourceTracker implements LeaseKeeper {
     assert(ports !== null, 'cannot release resources before the actor has ended');
     this.#released = true;
     this.#linger?.cancel();
-    while (this.#leases !== null) this.#leases.release();
+    while (this.#arenaRefs !== null) this.#arenaRefs.release();
     for (const file of this.#files ?? []) {
       this.#operations += 1;
       ports.disk.close(file, (error) => {

@@ -7,7 +7,7 @@ import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Down, Kind, Message, Sent } from '../actor.ts';
 import type { Placement, Placements } from '../address.ts';
 import { DEAD_LETTERS, type DeadLetter, deadLettersAddress, GONE } from '../dead-letters.ts';
-import { asArenaLease } from '../memory/arena-lease.ts';
+import { asKernelRef } from '../memory/arena-ref.ts';
 import type { Counters } from '../ports.ts';
 import type { Envelope } from '../transport/envelope.ts';
 import { DOWN, type Link, REPLY, REQUEST, UNWATCH, WATCH } from '../transport/link.ts';
@@ -83,8 +83,8 @@ export class Router implements KernelRouter {
       this.#replyLocal(cell, to, message, from);
       return;
     }
-    // The link may queue the reply, so the lease must survive a crash of the sender.
-    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
+    // The link may queue the reply, so the arena reference must survive a crash of the sender.
+    if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(null);
     if (!link.reply(REPLY, to, from, message)) this.deadLetter(message, to, from, 'shard away');
   }
 
@@ -138,7 +138,7 @@ export class Router implements KernelRouter {
   #sendRemote(kind: number, to: Address, message: Message, from: Address): Sent {
     const outcome = this.#options.remote?.transmit(kind, to, from, message);
     if (outcome === undefined) this.deadLetter(message, to, from, 'not there');
-    else if (outcome === 'unreachable') message.lease?.release();
+    else if (outcome === 'unreachable') message.arenaRef?.release();
     return outcome === 'full' ? 'full' : 'sent';
   }
 
@@ -148,7 +148,7 @@ export class Router implements KernelRouter {
       return 'sent';
     }
     if (cell.mailbox.full) return 'full';
-    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
+    if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(null);
     cell.enqueueRequest(message, from);
     return 'sent';
   }
@@ -157,11 +157,11 @@ export class Router implements KernelRouter {
     if (cell === undefined || !isAddressedBy(cell, to)) {
       const kind = this.#options.places.find(to.name)?.kind;
       // Late replies are expected during shutdown and do not count as dead letters.
-      if (kind !== undefined && !this.#options.starts(kind)) message.lease?.release();
+      if (kind !== undefined && !this.#options.starts(kind)) message.arenaRef?.release();
       else this.deadLetter(message, to, from, GONE);
       return;
     }
-    if (message.lease !== undefined) asArenaLease(message.lease).moveTo(null);
+    if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(null);
     cell.enqueueReply(message, from);
   }
 
@@ -202,9 +202,9 @@ export class Router implements KernelRouter {
 
   // ---- dead letters
 
-  /** Releases the message's lease and reports the message to the shard's dead-letter actor. */
+  /** Releases the message's arena reference and reports the message to the shard's dead-letter actor. */
   deadLetter(message: Message, to: Address, from: Address, reason: string): void {
-    message.lease?.release();
+    message.arenaRef?.release();
     // An actor's own I/O completions and `down` notifications are dropped silently.
     if (to.name === from.name || message.type === 'down') return;
     this.#options.counters.add('dead_letters', 1);

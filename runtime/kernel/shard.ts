@@ -28,8 +28,8 @@ const TURN_MS_MAX = 4;
 /** An actor yields to the next one after this many messages. */
 const MESSAGES_PER_ACTOR = 64;
 /** An actor that holds a dead shard's memory for longer than this is crashed, so that the shard can be replaced. */
-const FOREIGN_LEASES_WAIT_MS = 2_000;
-const FOREIGN_LEASES_POLL_MS = 5;
+const FOREIGN_REFS_WAIT_MS = 2_000;
+const FOREIGN_REFS_POLL_MS = 5;
 
 /** Lets other shards wake this one. */
 export interface ShardDoorbell {
@@ -62,6 +62,7 @@ export interface ShardParts {
 export interface ShardView {
   readonly shard: number;
   readonly actors: readonly CellView[];
+  /** The allocated bytes of the arena. The name is part of the output of `inspect`. */
   readonly bytesLeased: number;
 }
 
@@ -89,7 +90,7 @@ export class Shard implements Host {
   readonly #ready = new Fifo<Cell>();
   /** Run queue for kinds with `gathers` set, which run last in a turn. */
   readonly #gathering = new Fifo<Cell>();
-  #leaseWaiters: { readonly context: KernelContext; readonly message: Message }[] = [];
+  #memoryWaiters: { readonly context: KernelContext; readonly message: Message }[] = [];
   #scheduled = false;
   /** Messages from other shards that are not counted yet. */
   #accepted = 0;
@@ -143,7 +144,7 @@ export class Shard implements Host {
       starts: (kind) => this.starts(kind),
     });
     parts.arena.onSpace = () => {
-      this.#wakeLeaseWaiters();
+      this.#wakeMemoryWaiters();
       for (const link of this.#links) if (link?.onMemoryFreed()) this.#schedule();
     };
   }
@@ -291,9 +292,9 @@ export class Shard implements Host {
     return known.address;
   }
 
-  whenLeasable(context: KernelContext, message: Message): void {
-    this.#leaseWaiters.push({ context, message });
-    if (this.#leaseWaiters.length === 1) this.arena.awaitSpace();
+  whenAllocatable(context: KernelContext, message: Message): void {
+    this.#memoryWaiters.push({ context, message });
+    if (this.#memoryWaiters.length === 1) this.arena.awaitSpace();
   }
 
   gone(cell: Cell): void {
@@ -322,9 +323,9 @@ export class Shard implements Host {
     this.#parts.bell.disarm();
   }
 
-  #wakeLeaseWaiters(): void {
-    const waiters = this.#leaseWaiters;
-    this.#leaseWaiters = [];
+  #wakeMemoryWaiters(): void {
+    const waiters = this.#memoryWaiters;
+    this.#memoryWaiters = [];
     for (const { context, message } of waiters) context.notify(message);
   }
 
@@ -392,22 +393,22 @@ export class Shard implements Host {
   // ---- failure of another shard
 
   /**
-   * Reads the dead shard's remaining messages, notifies watchers, and waits for local leases on its arena to be
+   * Reads the dead shard's remaining messages, notifies watchers, and waits for local references to its arena to be
    * released.
    * @param done called when this shard no longer uses the dead shard's rings and arena.
    */
   shardDied(shard: number, done: () => void): void {
     const link = this.#links[shard];
     assert(link, `no link to shard ${shard}`);
-    for (const { message } of link.disconnect(this.#accept)) message.lease?.release();
+    for (const { message } of link.disconnect(this.#accept)) message.arenaRef?.release();
     this.router.shardDied(shard);
     this.#schedule();
-    this.#awaitForeignLeases(shard, this.ports.clock.monotonic() + FOREIGN_LEASES_WAIT_MS, done);
+    this.#awaitForeignArenaRefs(shard, this.ports.clock.monotonic() + FOREIGN_REFS_WAIT_MS, done);
   }
 
   /**
    * Reconnects to a replaced shard and frees the local memory that it held. This is safe because every shard has seen
-   * the failure by now, so no lease is still in transit to it.
+   * the failure by now, so no arena reference is still in transit to it.
    */
   shardCameBack(shard: number, ends: LinkEnds): void {
     this.arena.reclaimFrom(shard);
@@ -415,17 +416,17 @@ export class Shard implements Host {
     this.#schedule();
   }
 
-  #awaitForeignLeases(shard: number, deadline: number, done: () => void): void {
+  #awaitForeignArenaRefs(shard: number, deadline: number, done: () => void): void {
     if (this.#parts.arenas.foreignHolds(shard) === 0) {
       done();
       return;
     }
     if (this.ports.clock.monotonic() > deadline) {
       for (const cell of [...this.router.cells.values()])
-        if (cell.holdsLeaseOn(shard))
+        if (cell.holdsArenaRefOn(shard))
           cell.crashed(new Error(`holds memory of shard ${shard}, which died`), 'shard died');
     }
-    this.ports.clock.after(FOREIGN_LEASES_POLL_MS, () => this.#awaitForeignLeases(shard, deadline, done));
+    this.ports.clock.after(FOREIGN_REFS_POLL_MS, () => this.#awaitForeignArenaRefs(shard, deadline, done));
   }
 
   // ---- inspection
@@ -441,6 +442,6 @@ export class Shard implements Host {
   inspect(): ShardView {
     this.arena.collect();
     const actors = [...this.router.cells.values()].map((cell) => cell.inspect());
-    return { shard: this.shard, actors, bytesLeased: this.arena.bytesLeased };
+    return { shard: this.shard, actors, bytesLeased: this.arena.bytesAllocated };
   }
 }

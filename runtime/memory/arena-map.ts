@@ -1,12 +1,12 @@
-/** One shard's view of all arenas. Converts leases to and from the descriptors that are sent between shards. */
+/** One shard's view of all arenas. Converts references to and from the descriptors that are sent between shards. */
 import { assert } from '../../src/model/assert.ts';
-import type { Lease } from '../actor.ts';
+import type { ArenaRef } from '../actor.ts';
 import type { Arena } from './arena.ts';
-import { ArenaLease, type LeaseSource } from './arena-lease.ts';
-import { type ArenaMemory, type LeaseDescriptor, Table } from './arena-memory.ts';
+import { type ArenaMemory, type RefDescriptor, Table } from './arena-memory.ts';
+import { KernelArenaRef, type RefSource } from './arena-ref.ts';
 
 /** Counts this shard's references into another shard's arena. */
-class RemoteArena implements LeaseSource {
+class RemoteArena implements RefSource {
   readonly index: number;
   readonly incarnation: number;
   readonly #table: Table;
@@ -23,9 +23,9 @@ class RemoteArena implements LeaseSource {
     this.#ownerWaits = ownerWaits;
   }
 
-  adopt(descriptor: LeaseDescriptor): ArenaLease {
+  adopt(descriptor: RefDescriptor): KernelArenaRef {
     this.holds += 1;
-    return new ArenaLease(
+    return new KernelArenaRef(
       this,
       descriptor.slot,
       new Uint8Array(this.#table.pages, descriptor.offset, descriptor.length),
@@ -69,8 +69,8 @@ export class ArenaMap {
   }
 
   /** Allocates from this shard's arena. Returns null if it is full. */
-  lease(length: number): ArenaLease | null {
-    return this.#own.lease(length);
+  allocate(length: number): KernelArenaRef | null {
+    return this.#own.allocate(length);
   }
 
   /** Requests a notification when this shard's arena has free space again. */
@@ -78,21 +78,21 @@ export class ArenaMap {
     this.#own.awaitSpace();
   }
 
-  /** Consumes `lease` and returns a descriptor of `bytes`, a range inside it, for shard `to`. */
-  describe(lease: Lease, bytes: Uint8Array, to: number): LeaseDescriptor {
-    assert(lease instanceof ArenaLease, 'only arena leases can be sent to another shard');
-    lease.surrender();
-    lease.home.departed(lease.slot, to);
-    const { index, incarnation } = lease.home;
-    return { arena: index, incarnation, slot: lease.slot, offset: bytes.byteOffset, length: bytes.length };
+  /** Consumes `arenaRef` and returns a descriptor of `bytes`, a range inside it, for shard `to`. */
+  describe(arenaRef: ArenaRef, bytes: Uint8Array, to: number): RefDescriptor {
+    assert(arenaRef instanceof KernelArenaRef, 'only arena references can be sent to another shard');
+    arenaRef.surrender();
+    arenaRef.home.departed(arenaRef.slot, to);
+    const { index, incarnation } = arenaRef.home;
+    return { arena: index, incarnation, slot: arenaRef.slot, offset: bytes.byteOffset, length: bytes.length };
   }
 
-  /** Converts a received descriptor to a lease. Returns null if its arena has since been reset. */
-  adopt(descriptor: LeaseDescriptor): ArenaLease | null {
+  /** Converts a received descriptor to a reference. Returns null if its arena has since been reset. */
+  adopt(descriptor: RefDescriptor): KernelArenaRef | null {
     const table = this.#tables[descriptor.arena];
     if (table === undefined || table.incarnation !== descriptor.incarnation) return null;
     if (descriptor.arena === this.#own.index) {
-      return new ArenaLease(
+      return new KernelArenaRef(
         this.#own,
         descriptor.slot,
         new Uint8Array(table.pages, descriptor.offset, descriptor.length),

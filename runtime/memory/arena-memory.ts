@@ -45,8 +45,8 @@ export interface CreatedArena extends ArenaMemory {
   readonly memory: SharedMemory;
 }
 
-/** The serialized form of a lease. It carries one reference to the slot. */
-export interface LeaseDescriptor {
+/** The serialized form of a reference. It counts as one user of the slot. */
+export interface RefDescriptor {
   readonly arena: number;
   readonly incarnation: number;
   readonly slot: number;

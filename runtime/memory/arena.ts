@@ -6,12 +6,12 @@
 import { assert } from '../../src/model/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
-import { ArenaLease, type LeaseSource } from './arena-lease.ts';
 import { type ArenaMemory, FREED, HEADER_WORDS, NONE, Table, WAITS } from './arena-memory.ts';
+import { KernelArenaRef, type RefSource } from './arena-ref.ts';
 
 const SLAB_BYTES = 16 * BLOCK_BYTES;
 
-export class Arena implements LeaseSource {
+export class Arena implements RefSource {
   readonly index: number;
   readonly incarnation: number;
   readonly #table: Table;
@@ -20,7 +20,7 @@ export class Arena implements LeaseSource {
   readonly #freeBlocks: number[];
   readonly #slotBlocks = new NumberMap<number>();
   #slab: { readonly slot: number; used: number } | null = null;
-  #blocksLeased = 0;
+  #blocksAllocated = 0;
   #waiting = false;
   /** Called once after each {@link awaitSpace}, when a slot is freed. */
   onSpace: () => void = () => {};
@@ -32,17 +32,17 @@ export class Arena implements LeaseSource {
     this.#freeBlocks = [this.#table.blocks];
   }
 
-  get bytesLeased(): number {
-    return this.#blocksLeased * BLOCK_BYTES;
+  get bytesAllocated(): number {
+    return this.#blocksAllocated * BLOCK_BYTES;
   }
 
   /** Returns null if no free run is large enough, or if none of `spareBytes` would remain. */
-  lease(length: number, spareBytes = 0): ArenaLease | null {
-    assert(length >= 0 && Number.isSafeInteger(length), 'lease length must be a non-negative integer');
+  allocate(length: number, spareBytes = 0): KernelArenaRef | null {
+    assert(length >= 0 && Number.isSafeInteger(length), 'the length of an allocation must be a non-negative integer');
     const spareBlocks = Math.ceil(spareBytes / BLOCK_BYTES);
-    if (length < BLOCK_BYTES) return this.#leaseSmall(length, spareBlocks);
+    if (length < BLOCK_BYTES) return this.#allocateSmall(length, spareBlocks);
     const slot = this.#allocate(Math.ceil(length / BLOCK_BYTES), spareBlocks);
-    return slot < 0 ? null : new ArenaLease(this, slot, this.#view(slot * BLOCK_BYTES, length));
+    return slot < 0 ? null : new KernelArenaRef(this, slot, this.#view(slot * BLOCK_BYTES, length));
   }
 
   /** Requests a call to `onSpace` after a failed allocation. */
@@ -92,7 +92,7 @@ export class Arena implements LeaseSource {
     if (to !== this.index) this.#table.countAt(to, slot, 1);
   }
 
-  #leaseSmall(length: number, spareBlocks: number): ArenaLease | null {
+  #allocateSmall(length: number, spareBlocks: number): KernelArenaRef | null {
     const size = Math.max(8, (length + 7) & ~7);
     if (this.#slab !== null && this.#slab.used + size > SLAB_BYTES) this.#retireSlab();
     if (this.#slab === null) {
@@ -103,10 +103,10 @@ export class Arena implements LeaseSource {
     const { slot, used } = this.#slab;
     this.#slab.used += size;
     this.#table.retain(slot);
-    return new ArenaLease(this, slot, this.#view(slot * BLOCK_BYTES + used, length));
+    return new KernelArenaRef(this, slot, this.#view(slot * BLOCK_BYTES + used, length));
   }
 
-  /** Stops allocating from the current slab. It is freed when its last lease is released. */
+  /** Stops allocating from the current slab. It is freed when its last reference is released. */
   #retireSlab(): void {
     if (this.#slab === null) return;
     const { slot } = this.#slab;
@@ -136,7 +136,7 @@ export class Arena implements LeaseSource {
       this.#freeBlocks[run] = left;
     }
     this.#slotBlocks.set(slot, blocks);
-    this.#blocksLeased += blocks;
+    this.#blocksAllocated += blocks;
     Atomics.store(this.#table.words, HEADER_WORDS + slot, 1);
     return slot;
   }
@@ -153,8 +153,8 @@ export class Arena implements LeaseSource {
 
   #free(slot: number): void {
     const blocks = this.#slotBlocks.take(slot);
-    assert(blocks !== undefined, 'freed a slot that is not leased');
-    this.#blocksLeased -= blocks;
+    assert(blocks !== undefined, 'freed a slot that is not allocated');
+    this.#blocksAllocated -= blocks;
     let low = 0;
     let high = this.#freeAt.length;
     while (low < high) {

@@ -1,13 +1,13 @@
 /**
- * The payloads in the fields of a message to another shard. They travel beside the fields, in one lease, and the fields
- * refer to their places in it. Consecutive messages with the same payloads, as a fan-out sends them, share that lease and
- * the receiver's one copy of it.
+ * The payloads in the fields of a message to another shard. They travel beside the fields, in one arena reference, and
+ * the fields refer to their places in it. Consecutive messages with the same payloads, as a fan-out sends them, share
+ * that arena reference and the receiver's one copy of it.
  */
 import { readUint32, writeInt32 } from '../../src/model/bytes.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { copyOf } from '../../src/model/payload.ts';
-import type { ArenaLease } from '../memory/arena-lease.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
+import type { KernelArenaRef } from '../memory/arena-ref.ts';
 
 /** The payloads that the encoder has met in one message. */
 export class AttachmentList {
@@ -35,8 +35,8 @@ const writers = new WeakMap<ArenaMap, AttachmentWriter>();
 /** One for all the links of a shard. */
 export class AttachmentWriter {
   /** Holds the latest attachments, until {@link release}. */
-  lease: ArenaLease | null = null;
-  /** Changes with the lease, so that the receiver can tell a repetition. */
+  arenaRef: KernelArenaRef | null = null;
+  /** Changes with the arena reference, so that the receiver can tell a repetition. */
   serial = 0;
   readonly #arenas: ArenaMap;
   #payloads: readonly Uint8Array[] = [];
@@ -56,11 +56,11 @@ export class AttachmentWriter {
     const latest = this.#payloads;
     if (payloads.length === latest.length && payloads.every((payload, index) => payload === latest[index])) return true;
     this.release();
-    this.lease = this.#arenas.lease(bytes);
-    if (this.lease === null) return false;
+    this.arenaRef = this.#arenas.allocate(bytes);
+    if (this.arenaRef === null) return false;
     let at = 0;
     for (const payload of payloads) {
-      copyBytes(this.lease.bytes, at, payload);
+      copyBytes(this.arenaRef.bytes, at, payload);
       at += payload.length;
     }
     this.#payloads = payloads;
@@ -69,9 +69,9 @@ export class AttachmentWriter {
   }
 
   release(): void {
-    if (this.lease === null) return;
-    this.lease.release();
-    this.lease = null;
+    if (this.arenaRef === null) return;
+    this.arenaRef.release();
+    this.arenaRef = null;
     this.#payloads = [];
   }
 }

@@ -22,10 +22,10 @@ import { KIB } from '../../src/model/limits.ts';
 import { copyOf, isPayload } from '../../src/model/payload.ts';
 import { readAscii } from '../../src/model/recent-text.ts';
 import { writeUtf8 } from '../../src/model/text.ts';
-import type { Address, Lease, Message } from '../actor.ts';
-import type { ArenaLease } from '../memory/arena-lease.ts';
+import type { Address, ArenaRef, Message } from '../actor.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
-import type { LeaseDescriptor } from '../memory/arena-memory.ts';
+import type { RefDescriptor } from '../memory/arena-memory.ts';
+import type { KernelArenaRef } from '../memory/arena-ref.ts';
 import { AttachmentList, AttachmentReader, AttachmentWriter, attachedAt } from './attachments.ts';
 import { LayoutDecoder, LayoutEncoder, type Layouts } from './layouts.ts';
 
@@ -151,7 +151,7 @@ export class EnvelopeWriter {
   #message: Message | undefined;
   #fields: Uint8Array = new Uint8Array(0);
   /** Holds fields too large to inline. The next `prepare` releases it if the record was never written. */
-  #fieldsLease: ArenaLease | null = null;
+  #fieldsArenaRef: KernelArenaRef | null = null;
   /** Set if it has encoded the fields. */
   #layouts: LayoutEncoder | null = null;
   readonly #attachments: AttachmentWriter | null;
@@ -170,9 +170,11 @@ export class EnvelopeWriter {
   }
 
   /**
-   * Returns the record length in bytes, or -1 if large fields do not fit in the arena. The sender keeps its lease.
+   * Returns the record length in bytes, or -1 if large fields do not fit in the arena. The sender keeps its arena
+   * reference.
    * @param layouts the encoder of the ring that the record is for.
-   * @param inlineBytesMax a larger body without a lease is sent as one of the fields, and so through the arena.
+   * @param inlineBytesMax a larger body without an arena reference is sent as one of the fields, and so through the
+   * arena.
    */
   prepare(
     kind: number,
@@ -182,16 +184,16 @@ export class EnvelopeWriter {
     layouts: LayoutEncoder | null = null,
     inlineBytesMax = Infinity,
   ): number {
-    const { lease } = message;
-    const bytes = lease === undefined && (message.bytes?.length ?? 0) > inlineBytesMax ? undefined : message.bytes;
-    assert(lease === undefined || bytes !== undefined, 'a message with a lease must have bytes');
+    const { arenaRef } = message;
+    const bytes = arenaRef === undefined && (message.bytes?.length ?? 0) > inlineBytesMax ? undefined : message.bytes;
+    assert(arenaRef === undefined || bytes !== undefined, 'a message with an arena reference must have bytes');
     this.#kind = kind;
     this.#target = target;
     this.#sender = sender;
     this.#message = message;
     this.#inline = bytes;
     if (bytes === undefined) this.#body = NO_BODY;
-    else if (this.#arenas !== null && lease !== undefined) this.#body = DESCRIBED;
+    else if (this.#arenas !== null && arenaRef !== undefined) this.#body = DESCRIBED;
     else this.#body = INLINE;
     const laidOut = layouts?.encode(message, bytes !== undefined) ?? null;
     this.#layouts = laidOut === null ? null : layouts;
@@ -199,7 +201,7 @@ export class EnvelopeWriter {
     if (!this.#placeFields(laidOut ?? this.#encode(bytes === undefined ? message : withoutBody(message)))) return -1;
     const names = target.name.length + sender.name.length;
     const body = this.#body === INLINE ? (bytes as Uint8Array).length : this.#body === DESCRIBED ? DESCRIPTOR_BYTES : 0;
-    const fields = this.#fieldsLease === null ? this.#fields.length : DESCRIPTOR_BYTES;
+    const fields = this.#fieldsArenaRef === null ? this.#fields.length : DESCRIPTOR_BYTES;
     return HEADER_BYTES + names + fields + body + (this.#hasAttachments ? ATTACHMENTS_BYTES : 0);
   }
 
@@ -218,22 +220,22 @@ export class EnvelopeWriter {
   }
 
   #placeFields(fields: Uint8Array): boolean {
-    this.#fieldsLease?.release();
-    this.#fieldsLease = null;
+    this.#fieldsArenaRef?.release();
+    this.#fieldsArenaRef = null;
     this.#fields = fields;
     if (this.#arenas === null || fields.length <= INLINE_FIELDS_BYTES_MAX) return true;
-    this.#fieldsLease = this.#arenas.lease(fields.length);
-    if (this.#fieldsLease === null) return false;
-    copyBytes(this.#fieldsLease.bytes, 0, fields);
+    this.#fieldsArenaRef = this.#arenas.allocate(fields.length);
+    if (this.#fieldsArenaRef === null) return false;
+    copyBytes(this.#fieldsArenaRef.bytes, 0, fields);
     return true;
   }
 
-  /** Writes the prepared record and consumes the message's lease: it moves into the descriptor or is released. */
+  /** Writes the prepared record and consumes the message's arena reference: it moves into the descriptor or is released. */
   write(into: Uint8Array, at: number, copyBody?: (body: Uint8Array | undefined) => void): void {
     const target = this.#target as Address;
     const sender = this.#sender as Address;
     const message = this.#message as Message;
-    const long = this.#fieldsLease;
+    const long = this.#fieldsArenaRef;
     into[at] = this.#kind;
     into[at + 1] = this.#body;
     writeUint16(into, at + 2, target.name.length);
@@ -248,20 +250,20 @@ export class EnvelopeWriter {
     writeUint32(into, at + 28, this.#inline?.length ?? 0);
     let header = HEADER_BYTES;
     if (this.#body === DESCRIBED) {
-      this.#describe(into, at + header, message.lease as Lease, this.#inline as Uint8Array);
+      this.#describe(into, at + header, message.arenaRef as ArenaRef, this.#inline as Uint8Array);
       header += DESCRIPTOR_BYTES;
     }
     if (long !== null) {
       this.#describe(into, at + header, long, long.bytes);
       header += DESCRIPTOR_BYTES;
-      this.#fieldsLease = null;
+      this.#fieldsArenaRef = null;
     }
     if (this.#hasAttachments) {
-      const { lease: kept, serial } = this.#attachments as AttachmentWriter;
-      const lease = (kept as Lease).retain();
-      writeUint32(into, at + header + DESCRIPTOR_BYTES, lease.bytes.length);
+      const { arenaRef: kept, serial } = this.#attachments as AttachmentWriter;
+      const arenaRef = (kept as ArenaRef).retain();
+      writeUint32(into, at + header + DESCRIPTOR_BYTES, arenaRef.bytes.length);
       writeUint32(into, at + header + DESCRIPTOR_BYTES + 4, serial);
-      this.#describe(into, at + header, lease, lease.bytes);
+      this.#describe(into, at + header, arenaRef, arenaRef.bytes);
       header += ATTACHMENTS_BYTES;
     }
     let next = writeName(into, at + header, target.name);
@@ -273,15 +275,15 @@ export class EnvelopeWriter {
     // A remote link copies the body itself, because it may span several frames.
     if (copyBody !== undefined) copyBody(this.#inline);
     else if (this.#body === INLINE) into.set(this.#inline as Uint8Array, next);
-    if (this.#body !== DESCRIBED) message.lease?.release();
+    if (this.#body !== DESCRIBED) message.arenaRef?.release();
     this.#layouts?.sent();
     this.#message = undefined;
     this.#inline = undefined;
   }
 
-  #describe(into: Uint8Array, at: number, lease: Lease, bytes: Uint8Array): void {
-    assert(this.#arenas !== null, 'a lease descriptor requires shared memory');
-    const place = this.#arenas.describe(lease, bytes, this.#to);
+  #describe(into: Uint8Array, at: number, arenaRef: ArenaRef, bytes: Uint8Array): void {
+    assert(this.#arenas !== null, 'a descriptor requires shared memory');
+    const place = this.#arenas.describe(arenaRef, bytes, this.#to);
     writeUint32(into, at, place.arena);
     writeUint32(into, at + 4, place.incarnation);
     writeUint32(into, at + 8, place.slot);
@@ -296,7 +298,7 @@ const readName = (from: Uint8Array, at: number, length: number): string => readA
 /** A loop is several times as fast as rest destructuring. */
 function withoutBody(message: Message): object {
   const fields: Record<string, unknown> = {};
-  for (const key in message) if (key !== 'bytes' && key !== 'lease') fields[key] = message[key as keyof Message];
+  for (const key in message) if (key !== 'bytes' && key !== 'arenaRef') fields[key] = message[key as keyof Message];
   return fields;
 }
 
@@ -330,16 +332,16 @@ export function readEnvelope(
   const sender = address(from, at + 16, readName(from, names + targetLength, senderLength));
   // Even a message that is lost may define layouts.
   const laidOut = fields === FIELDS_IN_LAYOUTS ? layouts?.decode(from, fieldsAt, fieldsLength) : undefined;
-  const lease = body === DESCRIBED ? adopt(arenas, descriptor(from, at + HEADER_BYTES, bodyLength)) : null;
+  const arenaRef = body === DESCRIBED ? adopt(arenas, descriptor(from, at + HEADER_BYTES, bodyLength)) : null;
   const long = fieldsDescribed ? adopt(arenas, descriptor(from, at + fieldsPlaceAt, fieldsLength)) : null;
   const payloads = hasAttachments ? readAttachments(from, attachmentsAt, arenas, attachments) : null;
   if (
     (fieldsDescribed && long === null) ||
     (hasAttachments && payloads === null) ||
-    (body === DESCRIBED && lease === null)
+    (body === DESCRIBED && arenaRef === null)
   ) {
     long?.release();
-    lease?.release();
+    arenaRef?.release();
     return { kind, target, sender, message: null };
   }
   const message = (laidOut ??
@@ -347,9 +349,9 @@ export function readEnvelope(
     -readonly [Key in keyof Message]: Message[Key];
   };
   long?.release();
-  if (lease !== null) {
-    message.bytes = lease.bytes;
-    message.lease = lease;
+  if (arenaRef !== null) {
+    message.bytes = arenaRef.bytes;
+    message.arenaRef = arenaRef;
   } else if (body !== NO_BODY) {
     const start = fieldsAt + (fieldsDescribed ? 0 : fieldsLength);
     message.bytes = copyOf(from.subarray(start, start + bodyLength));
@@ -364,10 +366,10 @@ function readAttachments(
   arenas: ArenaMap | null,
   reader: AttachmentReader | null,
 ): Uint8Array | null {
-  const lease = adopt(arenas, descriptor(from, at, readUint32(from, at + DESCRIPTOR_BYTES)));
-  if (lease === null) return null;
-  const copy = (reader ?? new AttachmentReader()).read(readUint32(from, at + DESCRIPTOR_BYTES + 4), lease.bytes);
-  lease.release();
+  const arenaRef = adopt(arenas, descriptor(from, at, readUint32(from, at + DESCRIPTOR_BYTES)));
+  if (arenaRef === null) return null;
+  const copy = (reader ?? new AttachmentReader()).read(readUint32(from, at + DESCRIPTOR_BYTES + 4), arenaRef.bytes);
+  arenaRef.release();
   return copy;
 }
 
@@ -381,8 +383,8 @@ function privateCopy(fields: Uint8Array): Uint8Array {
   return fields.length <= IN_PLACE_BYTES_MAX && !fields.includes(BIN_8) ? fields : copyOf(fields);
 }
 
-function adopt(arenas: ArenaMap | null, place: LeaseDescriptor): ArenaLease | null {
-  assert(arenas !== null, 'received a lease descriptor without shared memory');
+function adopt(arenas: ArenaMap | null, place: RefDescriptor): KernelArenaRef | null {
+  assert(arenas !== null, 'received a descriptor without shared memory');
   return arenas.adopt(place);
 }
 
@@ -390,7 +392,7 @@ function address(from: Uint8Array, at: number, name: string): Address {
   return { node: id<NodeId>(readUint32(from, at)), name, incarnation: readUint32(from, at + 4) };
 }
 
-function descriptor(from: Uint8Array, at: number, length: number): LeaseDescriptor {
+function descriptor(from: Uint8Array, at: number, length: number): RefDescriptor {
   return {
     arena: readUint32(from, at),
     incarnation: readUint32(from, at + 4),

@@ -116,7 +116,7 @@ export class LayoutEncoder {
 
   /**
    * Returns null for fields that need msgpack. The bytes are only valid until the next call of any encoder.
-   * @param omitsBody leaves out the message's `bytes` and `lease`.
+   * @param omitsBody leaves out the message's `bytes` and `arenaRef`.
    */
   encode(message: object, omitsBody: boolean): Uint8Array | null {
     this.#forgetUnsent();
@@ -187,7 +187,7 @@ export class LayoutEncoder {
     for (const key in object) {
       if (next > BYTES_MAX) break;
       const value = object[key as keyof object];
-      const isAbsent = value === undefined || (omitsBody && (key === 'bytes' || key === 'lease'));
+      const isAbsent = value === undefined || (omitsBody && (key === 'bytes' || key === 'arenaRef'));
       next = isAbsent ? writeTag(ABSENT, next) : this.#value(value, next, depth + 1);
     }
     return next;

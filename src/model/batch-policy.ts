@@ -146,7 +146,7 @@ export interface Codecs {
 }
 
 /**
- * The rewritten batch, or a marker if it is unchanged. A job must not return its input, which may be leased shared
+ * The rewritten batch, or a marker if it is unchanged. A job must not return its input, which may be in shared
  * memory.
  */
 export type PreparedBatch = Uint8Array | 'as it came';

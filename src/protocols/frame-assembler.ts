@@ -1,13 +1,13 @@
 /**
  * Reassembles socket chunks into frames, for any protocol. This is the first of the two copies of a produced byte. A
- * frame's length is validated before memory is leased for it. If no memory is available, the rest of the chunk is
+ * frame's length is validated before memory is allocated for it. If no memory is available, the rest of the chunk is
  * buffered and the caller must stop reading until `resume` succeeds.
  */
 import { copyBytes, join } from '../model/copy.ts';
 import type { Fault, Result } from '../model/faults.ts';
 import { SHORT_FRAME_BYTES_MAX } from '../model/limits.ts';
 
-/** A reference-counted lease on shared memory. */
+/** A counted reference to shared memory. */
 export interface Memory {
   readonly bytes: Uint8Array;
   release(): void;
@@ -30,16 +30,16 @@ export interface FrameSink<M extends Memory> {
   /** Returns a splitter for a frame that `measure` rejected, or null if the frame cannot be split. */
   splitter?(head: Uint8Array): FrameSplitter | null;
   /** Returns null if no memory is available. */
-  lease(length: number): M | null;
-  /** Like `lease`, for a short, fully received frame. On null, the assembler allocates from the heap instead. */
-  leaseShort(length: number): M | null;
-  /** Delivers a complete frame (heap frames have no lease). On false, the assembler keeps it until `resume`. */
-  take(frame: Uint8Array, lease: M | undefined): boolean;
+  allocate(length: number): M | null;
+  /** Like `allocate`, for a short, fully received frame. On null, the assembler allocates from the heap instead. */
+  allocateShort(length: number): M | null;
+  /** Delivers a complete frame (heap frames have no arena reference). On false, the assembler keeps it until `resume`. */
+  take(frame: Uint8Array, arenaRef: M | undefined): boolean;
 }
 
 export type Progress =
   | { readonly type: 'open' }
-  /** `memory`: waiting for a lease. `taker`: the consumer declined the frame. */
+  /** `memory`: waiting for room in the arena. `taker`: the consumer declined the frame. */
   | { readonly type: 'blocked'; readonly by: 'memory' | 'taker' }
   | { readonly type: 'broken'; readonly fault: Fault; readonly head: Uint8Array };
 
@@ -56,7 +56,7 @@ export class Assembler<M extends Memory> {
   #headFilled = 0;
   /** The frame being assembled. */
   #frame: Uint8Array | null = null;
-  #lease: M | undefined;
+  #arenaRef: M | undefined;
   #filled = 0;
   /** Bytes received while blocked; bounded by what the socket delivered before it was paused. */
   #buffered: Uint8Array = EMPTY;
@@ -98,8 +98,8 @@ export class Assembler<M extends Memory> {
 
   /** Frees the buffers. `push` must not be called afterwards. */
   release(): void {
-    this.#lease?.release();
-    this.#lease = undefined;
+    this.#arenaRef?.release();
+    this.#arenaRef = undefined;
     this.#frame = null;
     this.#buffered = EMPTY;
   }
@@ -159,7 +159,7 @@ export class Assembler<M extends Memory> {
       }
       if (this.#frame !== null) {
         at += this.#copyIntoFrame(this.#frame, chunk, at);
-        if (this.#filled === this.#frame.length && !this.#deliver(this.#frame, this.#lease)) {
+        if (this.#filled === this.#frame.length && !this.#deliver(this.#frame, this.#arenaRef)) {
           this.#keep(chunk, at);
           return NOT_TAKEN;
         }
@@ -175,12 +175,12 @@ export class Assembler<M extends Memory> {
   #takeShort(rest: Uint8Array): number {
     const length = rest.length < this.#headBytes ? null : this.#sink.measure(rest);
     if (!length?.ok || length.value > Math.min(rest.length, SHORT_FRAME_BYTES_MAX)) return 0;
-    const lease = this.#sink.leaseShort(length.value) ?? undefined;
-    const frame = lease?.bytes ?? new Uint8Array(length.value);
+    const arenaRef = this.#sink.allocateShort(length.value) ?? undefined;
+    const frame = arenaRef?.bytes ?? new Uint8Array(length.value);
     this.#copyIntoFrame(frame, rest, 0);
-    if (!this.#deliver(frame, lease)) {
+    if (!this.#deliver(frame, arenaRef)) {
       this.#frame = frame;
-      this.#lease = lease;
+      this.#arenaRef = arenaRef;
     }
     return length.value;
   }
@@ -199,10 +199,10 @@ export class Assembler<M extends Memory> {
     if (!length.ok) return { type: 'broken', fault: length.fault, head };
     if (head.length < this.#headBytes) return OPEN;
     const isShort = length.value <= SHORT_FRAME_BYTES_MAX;
-    const lease = isShort ? null : this.#sink.lease(length.value);
-    if (lease === null && !isShort) return NO_MEMORY;
-    this.#lease = lease ?? undefined;
-    this.#frame = lease?.bytes ?? new Uint8Array(length.value);
+    const arenaRef = isShort ? null : this.#sink.allocate(length.value);
+    if (arenaRef === null && !isShort) return NO_MEMORY;
+    this.#arenaRef = arenaRef ?? undefined;
+    this.#frame = arenaRef?.bytes ?? new Uint8Array(length.value);
     this.#frame.set(head);
     this.#filled = head.length;
     return OPEN;
@@ -217,10 +217,10 @@ export class Assembler<M extends Memory> {
     return length;
   }
 
-  #deliver(frame: Uint8Array, lease: M | undefined): boolean {
-    if (!this.#sink.take(frame, lease)) return false;
+  #deliver(frame: Uint8Array, arenaRef: M | undefined): boolean {
+    if (!this.#sink.take(frame, arenaRef)) return false;
     this.#frame = null;
-    this.#lease = undefined;
+    this.#arenaRef = undefined;
     this.#headFilled = 0;
     this.#filled = 0;
     this.#framesTaken++;

@@ -25,7 +25,7 @@ class Connection implements SocketHandlers {
   constructor(socket: Socket, { headBytes, measure }: Framing, connect: (send: Send) => Client) {
     this.#socket = socket;
     const client = connect((views) => this.#send(views));
-    const lease = (length: number): { readonly bytes: Uint8Array; release(): void } => {
+    const allocate = (length: number): { readonly bytes: Uint8Array; release(): void } => {
       if (this.#memory.length < length) this.#memory = new Uint8Array(length);
       return { bytes: this.#memory.subarray(0, length), release: () => {} };
     };
@@ -33,7 +33,7 @@ class Connection implements SocketHandlers {
       client.take(frame);
       return true;
     };
-    this.#assembler = new Assembler({ measure, lease, leaseShort: lease, take }, headBytes);
+    this.#assembler = new Assembler({ measure, allocate, allocateShort: allocate, take }, headBytes);
   }
 
   data(chunk: Uint8Array): void {

@@ -265,9 +265,9 @@ export class StorageWorld {
 
   #heard(message: Heard): void {
     if (message.request === undefined) return;
-    const { lease, ...rest } = message;
+    const { arenaRef, ...rest } = message;
     const copied = message.bytes === undefined ? rest : { ...rest, bytes: message.bytes.slice() };
-    lease?.release();
+    arenaRef?.release();
     this.#answers.set(message.request, copied as unknown as PartitionResponse);
   }
 
@@ -353,10 +353,10 @@ export class StorageWorld {
   }
 
   /** Appends a batch from arena memory, like a real request frame. Returns null if the arena is full. */
-  appendLeased(to: number, bytes: Uint8Array): number | null {
-    const lease = this.#client?.lease(bytes.length) ?? null;
-    lease?.bytes.set(bytes);
-    return lease === null ? null : this.send(to, { type: 'append', acks: 'all', bytes: lease.bytes, lease });
+  appendFromArena(to: number, bytes: Uint8Array): number | null {
+    const arenaRef = this.#client?.allocate(bytes.length) ?? null;
+    arenaRef?.bytes.set(bytes);
+    return arenaRef === null ? null : this.send(to, { type: 'append', acks: 'all', bytes: arenaRef.bytes, arenaRef });
   }
 
   /** Appends and waits; @returns the base offset or the fault's code. */

@@ -1,6 +1,6 @@
 /** The packs of a shard's journal: starts the rounds that write them, reads them for partitions, and has them merged. */
 
-import type { Address, Context, Lease } from '../../../runtime/actor.ts';
+import type { Address, ArenaRef, Context } from '../../../runtime/actor.ts';
 import { extentBytes } from '../../../src/core/log/format/pack.ts';
 import { endsIn, type Pack, PackSet, partitionsIn } from '../../../src/core/log/journal/pack-set.ts';
 import { floorBlock } from '../../../src/core/log/partition/chunk.ts';
@@ -43,7 +43,7 @@ export class Packs {
   /** The data folder has a format that earlier releases refuse. */
   #hasFormat: boolean;
   /** Kept while there are packs, because the next one is needed most when memory is short. */
-  #buffer: Lease | null = null;
+  #buffer: ArenaRef | null = null;
   #round: PackRound | null = null;
   #merge: Canvass | null = null;
   #mergeNumber = 0;
@@ -73,7 +73,7 @@ export class Packs {
     if (message.type === 'unpack') this.#enqueue([message, from]);
     else if (message.type === 'notPacked') this.#round?.responded(message.partition);
     else if (message.type === 'merged') this.#merged(message);
-    else if (this.#round?.add(message, from) !== true) message.lease.release();
+    else if (this.#round?.add(message, from) !== true) message.arenaRef.release();
   }
 
   flushed(partition: PartitionId): void {
@@ -122,7 +122,8 @@ export class Packs {
   #begin(partitions: readonly PartitionId[], done: (isComplete: boolean) => void): void {
     const { journalFileBytes, crc32c } = this.#init;
     const isPossible = this.#hasFormat && this.#set.hasRoom;
-    if (isPossible) this.#buffer ??= this.#context.lease(floorBlock(Math.min(BUFFER_BYTES_MAX, journalFileBytes / 8)));
+    if (isPossible)
+      this.#buffer ??= this.#context.allocate(floorBlock(Math.min(BUFFER_BYTES_MAX, journalFileBytes / 8)));
     if (!isPossible || this.#buffer === null) {
       done(true);
       return;
@@ -238,16 +239,18 @@ export class Packs {
       return true;
     }
     // A starting partition holds the response while it waits for the memory to replay it into.
-    const lease = isStarting ? this.#init.packs.leaseBeside(this.#context, length, 2) : this.#context.lease(length);
-    if (lease === null) return false;
+    const arenaRef = isStarting
+      ? this.#init.packs.allocateBeside(this.#context, length, 2)
+      : this.#context.allocate(length);
+    if (arenaRef === null) return false;
     let isReading = false;
     this.#unpacking++;
-    this.#reader.read(found, lease.bytes, (error) => {
+    this.#reader.read(found, arenaRef.bytes, (error) => {
       this.#unpacking--;
       if (error === null)
-        reply({ type: 'unpacked', request, extents, isComplete, contiguousTo, bytes: lease.bytes, lease });
+        reply({ type: 'unpacked', request, extents, isComplete, contiguousTo, bytes: arenaRef.bytes, arenaRef });
       else {
-        lease.release();
+        arenaRef.release();
         reply({
           type: 'notUnpacked',
           request,

@@ -75,13 +75,13 @@ export class PackRound {
 
   /** Returns false if the extent is not wanted. Otherwise it takes ownership of its memory. */
   add(message: JournalRequest & { readonly type: 'extent' }, from: Address): boolean {
-    const { extent, entries, bytes, lease } = message;
+    const { extent, entries, bytes, arenaRef } = message;
     // A late response may become wanted halfway through, and would then leave a gap.
     const isWhole = message.isFirst || this.#lastAdded === extent.partition;
     const isWanted = this.#writer !== null && isWhole && this.#canvass.awaits(extent.partition);
     this.#lastAdded = isWanted ? extent.partition : null;
     if (!isWanted) return false;
-    this.#writer?.add(extent, entries, bytes, lease);
+    this.#writer?.add(extent, entries, bytes, arenaRef);
     if (!message.isLast) return true;
     this.#packed.set(extent.partition, { from, upTo: extent.next });
     this.#canvass.responded(extent.partition);

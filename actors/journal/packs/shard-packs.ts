@@ -1,5 +1,5 @@
 /** What the journal and the partitions of a shard share about its packs. */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { PackLimits } from '../../../src/core/log/journal/pack-set.ts';
 import { PACKED_BYTES_MAX } from '../../../src/core/log/partition/packing.ts';
 
@@ -16,10 +16,10 @@ export class ShardPacks {
   }
 
   /**
-   * Leases memory only if room for so many merges remains. If new batches filled the arena, the merges that must free
+   * Allocates memory only if room for so many merges remains. If new batches filled the arena, the merges that must free
    * it could not start.
    */
-  leaseBeside(context: Pick<Context<never>, 'lease' | 'shard'>, length: number, merges = 1): Lease | null {
-    return context.lease(length, this.exist[context.shard] === true ? merges * MERGE_BYTES : 0);
+  allocateBeside(context: Pick<Context<never>, 'allocate' | 'shard'>, length: number, merges = 1): ArenaRef | null {
+    return context.allocate(length, this.exist[context.shard] === true ? merges * MERGE_BYTES : 0);
   }
 }

@@ -3,7 +3,7 @@
  * range, then rewrites groups of segments without the superseded records. A job thread processes one piece at a time,
  * so memory holds only that piece, its output and the map. A failed run is retried later.
  */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
 import type {
   AbortedRange,
@@ -73,9 +73,9 @@ interface Erasure {
 interface Run {
   readonly plan: CompactionPlan;
   /** Null for an erasure. */
-  readonly table: Lease | null;
+  readonly table: ArenaRef | null;
   readonly erasure?: Erasure;
-  readonly output: Lease;
+  readonly output: ArenaRef;
   keys: number;
   /** The offset map covers records below this offset. */
   to: Offset;
@@ -192,7 +192,7 @@ export class PartitionCompaction {
     if (this.#awaitsLock) done(undefined);
     else if (!lock.enter(this)) this.#whenUnlocked(() => this.erase(group, rule, done));
     else {
-      const output = this.mayRewrite && isGroupIntact(log, group) ? this.#context.lease(OUTPUT_BYTES) : null;
+      const output = this.mayRewrite && isGroupIntact(log, group) ? this.#context.allocate(OUTPUT_BYTES) : null;
       if (output === null) {
         if (!this.#busy) lock.leave(this);
         done(undefined);
@@ -219,7 +219,7 @@ export class PartitionCompaction {
         const next = piece.segmentIndex.entry(piece.plan.to - 1).next;
         this.#context.run('filterSegment', input, (error, result) =>
           resume(() => {
-            piece.lease.release();
+            piece.arenaRef.release();
             const filtered = result as Filtered;
             if (error !== null || this.#noteDamage(filtered.bad, input.entries)) done(null);
             else this.#later(() => done([filtered, next]));
@@ -274,10 +274,10 @@ export class PartitionCompaction {
 
   #begin(plan: CompactionPlan): void {
     const dirtyOffsets = Math.max(0, endOf(plan) - plan.from);
-    const table = this.#leaseTable(
+    const table = this.#allocateTable(
       floorBlock(Math.min(this.#parts.lock.tableBytesMax, TABLE_BYTES_MIN + bytesForKeys(dirtyOffsets))),
     );
-    const output = table === null ? null : this.#context.lease(OUTPUT_BYTES);
+    const output = table === null ? null : this.#context.allocate(OUTPUT_BYTES);
     if (table === null || output === null) {
       table?.release();
       this.#failed(null, 'not enough free memory', null);
@@ -287,12 +287,12 @@ export class PartitionCompaction {
     this.#buildOffsetMap({ plan, table, output, to: plan.from, ...INITIAL_PROGRESS });
   }
 
-  #leaseTable(bytes: number): Lease | null {
+  #allocateTable(bytes: number): ArenaRef | null {
     // A smaller map is better than one that leaves no room for the pieces and the output.
-    const lease = this.#context.lease(bytes, bytes > TABLE_BYTES_MIN ? 2 * PIECE_BYTES + OUTPUT_BYTES : 0);
-    return lease !== null || bytes <= TABLE_BYTES_MIN
-      ? lease
-      : this.#leaseTable(Math.max(TABLE_BYTES_MIN, floorBlock(bytes / 2)));
+    const arenaRef = this.#context.allocate(bytes, bytes > TABLE_BYTES_MIN ? 2 * PIECE_BYTES + OUTPUT_BYTES : 0);
+    return arenaRef !== null || bytes <= TABLE_BYTES_MIN
+      ? arenaRef
+      : this.#allocateTable(Math.max(TABLE_BYTES_MIN, floorBlock(bytes / 2)));
   }
 
   // ---- building the offset map
@@ -319,7 +319,7 @@ export class PartitionCompaction {
     );
   }
 
-  #mapPiece(run: Run, { segmentIndex, plan, bytes, lease }: Piece): void {
+  #mapPiece(run: Run, { segmentIndex, plan, bytes, arenaRef }: Piece): void {
     const entries = segmentIndex.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
     const end = segmentIndex.entry(plan.to - 1).next;
     const piece: KeysPiece = {
@@ -332,7 +332,7 @@ export class PartitionCompaction {
     };
     this.#context.run('noteSegmentKeys', piece, (error, result) =>
       resume(() => {
-        lease.release();
+        arenaRef.release();
         if (error !== null) this.#failed(run, 'failed to build the offset map', error);
         else this.#onMapped(run, result as KeysNoted, entries, end);
       }),
@@ -453,7 +453,7 @@ export class PartitionCompaction {
     };
     this.#context.run('filterSegment', piece, (error, result) =>
       resume(() => {
-        read.lease.release();
+        read.arenaRef.release();
         const filtered = result as Filtered;
         if (error !== null) this.#abort(rewriting, 'a segment could not be filtered', error);
         else if (filtered.bad.length > 0) output.discard(() => this.#foundDamage(run, filtered.bad, piece.entries));

@@ -43,12 +43,12 @@ export class PartitionScrub {
         this.#continueAt(segment.end);
         return;
       }
-      const { segmentIndex, plan, bytes, lease } = piece;
+      const { segmentIndex, plan, bytes, arenaRef } = piece;
       const entries = segmentIndex.bytes.slice(plan.from * ENTRY_BYTES, plan.to * ENTRY_BYTES);
       const next = segmentIndex.entry(plan.to - 1).next;
       this.#context.run('scanSegment', { entries, bytes }, (error, result) =>
         resume(() => {
-          lease.release();
+          arenaRef.release();
           if (error !== null) this.#context.log.warn({ error }, 'a segment could not be scanned');
           for (const index of Array.isArray(result) ? (result as number[]) : [])
             this.#reader.noteDamage(entries, index, 'a scan found that the segment does not match its index');

@@ -2,7 +2,7 @@
  * Writes a compacted segment: first the data, in whole blocks and fsynced, then the index, atomically. The files are
  * not used until the manifest lists them.
  */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
 import { segmentIndexPath, segmentPath } from '../../../src/core/log/format/paths.ts';
 import { ceilBlock } from '../../../src/core/log/partition/chunk.ts';
@@ -16,7 +16,7 @@ export class SegmentOutput {
   readonly #context: Context<Continuation>;
   readonly #paths: readonly [segment: string, segmentIndex: string];
   /** Block-aligned write buffer. */
-  readonly #lease: Lease;
+  readonly #arenaRef: ArenaRef;
   #file: DiskFile | null = null;
   /** File position of the buffer's first byte. */
   #start = 0;
@@ -26,12 +26,12 @@ export class SegmentOutput {
   constructor(
     context: Context<Continuation>,
     place: { partition: PartitionId; base: Offset; generation: number },
-    lease: Lease,
+    arenaRef: ArenaRef,
   ) {
     const { partition, base, generation } = place;
     this.#context = context;
     this.#paths = [segmentPath(partition, base, generation), segmentIndexPath(partition, base, generation)];
-    this.#lease = lease;
+    this.#arenaRef = arenaRef;
   }
 
   /** Segment size so far, including buffered bytes. */
@@ -57,7 +57,7 @@ export class SegmentOutput {
   }
 
   #fill(bytes: Uint8Array, done: OnDisk): void {
-    const memory = this.#lease.bytes;
+    const memory = this.#arenaRef.bytes;
     const fits = Math.min(bytes.length, memory.length - this.#used);
     memory.set(bytes.subarray(0, fits), this.#used);
     this.#used += fits;
@@ -85,7 +85,7 @@ export class SegmentOutput {
   /** Makes the segment and its index durable. Writing the index also fsyncs the directory. */
   finish(done: OnDisk): void {
     const { disk } = this.#context;
-    const last = this.#lease.bytes.subarray(0, ceilBlock(this.#used));
+    const last = this.#arenaRef.bytes.subarray(0, ceilBlock(this.#used));
     last.fill(0, this.#used);
     const sync: OnDisk = (error) => {
       if (error !== null) done(error);

@@ -1,5 +1,5 @@
 /** Fetches a partition's batches from the journal's packs: for a read, for recovery, and to write them to their segment. */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import { readExtents } from '../../../src/core/log/format/pack.ts';
 import { segmentPath } from '../../../src/core/log/format/paths.ts';
 import type { ExtentQuery } from '../../../src/core/log/journal/pack-set.ts';
@@ -13,9 +13,9 @@ import { type JournalRequest, type JournalResponse, journalAddress } from '../..
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../../messaging/continuation.ts';
 
 export interface Fetched {
-  /** Verified, in offset order, and valid until `lease` is released. */
+  /** Verified, in offset order, and valid until `arenaRef` is released. */
   readonly batches: readonly TailBatch[];
-  readonly lease: Lease | undefined;
+  readonly arenaRef: ArenaRef | undefined;
   readonly isComplete: boolean;
   readonly contiguousTo: number;
 }
@@ -53,8 +53,10 @@ export class PackedRecords {
     this.#waiting.set(request, (response) => {
       if (response.type === 'notUnpacked') done({ ok: false, fault: response.fault });
       else {
-        const { extents, bytes, lease, isComplete, contiguousTo } = response;
-        done(ok({ batches: readExtents(extents, bytes, range.from, tools.crc32c), lease, isComplete, contiguousTo }));
+        const { extents, bytes, arenaRef, isComplete, contiguousTo } = response;
+        done(
+          ok({ batches: readExtents(extents, bytes, range.from, tools.crc32c), arenaRef, isComplete, contiguousTo }),
+        );
       }
     });
     this.#send({ type: 'unpack', request, query: { partition, ...range }, isStarting });
@@ -81,10 +83,10 @@ export class PackedRecords {
         done(fetched);
         return;
       }
-      const { batches, lease } = fetched.value;
+      const { batches, arenaRef } = fetched.value;
       const isCurrent = offset >= Math.max(log.logStartOffset, packedOnly(log)?.from ?? Number.POSITIVE_INFINITY);
-      const chunk = isCurrent ? chunkOf(log, upTo(batches, to), this.#lease) : null;
-      lease?.release();
+      const chunk = isCurrent ? chunkOf(log, upTo(batches, to), this.#allocate) : null;
+      arenaRef?.release();
       this.#logDamage(isCurrent ? batches : []);
       done(isCurrent && chunk === null ? failed('OVERLOADED', 'no memory is free for a read') : ok(chunk));
       chunk?.memory.release();
@@ -106,9 +108,9 @@ export class PackedRecords {
         this.#retry(fetched.fault, done);
         return;
       }
-      const { batches, lease } = fetched.value;
-      const isLoaded = unpack(log, batches, this.#lease);
-      lease?.release();
+      const { batches, arenaRef } = fetched.value;
+      const isLoaded = unpack(log, batches, this.#allocate);
+      arenaRef?.release();
       if (isLoaded) {
         this.#logDamage(batches);
         this.#completeBlocks(0, done);
@@ -178,7 +180,7 @@ export class PackedRecords {
         );
   }
 
-  readonly #lease = (length: number): Lease | null => this.#context.lease(length);
+  readonly #allocate = (length: number): ArenaRef | null => this.#context.allocate(length);
 }
 
 /** A pack may have later batches that this incarnation of the partition was never told of. */

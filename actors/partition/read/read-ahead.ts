@@ -2,7 +2,7 @@
  * Read-ahead cache for sequential consumers. Holds ranges of verified batches, which consumers at the same position
  * share. Decides what to prefetch and evict; reader.ts does the I/O.
  */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/core/log/partition/segment.ts';
 import { batchEnd, readNextOffset } from '../../../src/model/batch.ts';
@@ -11,10 +11,10 @@ import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PageCachePolicy } from './page-cache-policy.ts';
 
-/** Whole batches; the receiver releases the lease. */
+/** Whole batches; the receiver releases the arena reference. */
 export interface ReadBytes {
   readonly bytes: Uint8Array;
-  readonly lease: Lease;
+  readonly arenaRef: ArenaRef;
   readonly next: Offset;
 }
 
@@ -182,7 +182,7 @@ export class ReadAhead {
 
   #keep({ segment, offset }: Prefetch, read: ReadBytes | null): void {
     if (read === null || !this.#log.segments.includes(segment)) {
-      read?.lease.release();
+      read?.arenaRef.release();
       this.#budget.release();
       return;
     }
@@ -196,7 +196,7 @@ export class ReadAhead {
     for (const range of [...this.#ranges]) if (segments?.includes(range.segment) ?? true) this.#drop(range);
   }
 
-  /** Returns the budget when the actor terminates. The runtime reclaims the leases. */
+  /** Returns the budget when the actor terminates. The runtime reclaims the arena references. */
   ended(): void {
     for (const _range of this.#ranges.splice(0)) this.#budget.release();
     for (const _reading of this.#reading.splice(0)) this.#budget.release();
@@ -253,7 +253,7 @@ export class ReadAhead {
 
   #drop(range: Range): void {
     this.#ranges.splice(this.#ranges.indexOf(range), 1);
-    range.read.lease.release();
+    range.read.arenaRef.release();
     this.#budget.release();
   }
 
@@ -277,7 +277,7 @@ export class ReadAhead {
 
 /** Returns whole batches below `upTo` from the range. The first batch may exceed `bytesMax`. */
 function sliceRange(range: Range, offset: Offset, bytesMax: number, upTo: Offset): ReadBytes | null {
-  const { bytes, lease } = range.read;
+  const { bytes, arenaRef } = range.read;
   let from = offset < range.atOffset ? 0 : range.at;
   while (readNextOffset(bytes, from) <= offset) from = batchEnd(bytes, from);
   let to = from;
@@ -290,5 +290,5 @@ function sliceRange(range: Range, offset: Offset, bytesMax: number, upTo: Offset
   range.at = to;
   range.used ||= to === bytes.length;
   range.touched = true;
-  return { bytes: bytes.subarray(from, to), lease: lease.retain(), next: range.atOffset };
+  return { bytes: bytes.subarray(from, to), arenaRef: arenaRef.retain(), next: range.atOffset };
 }

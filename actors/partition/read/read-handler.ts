@@ -1,6 +1,6 @@
 /** Serves a partition's read-only requests: fetches from memory or disk, timestamp lookups and long-poll watches. */
 
-import type { Address, Context, Lease } from '../../../runtime/actor.ts';
+import type { Address, ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { Chunk } from '../../../src/core/log/partition/chunk.ts';
 import { packedOnly } from '../../../src/core/log/partition/packing.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
@@ -45,7 +45,7 @@ import { PartitionReader } from './reader.ts';
 import { Sequencer } from './sequencer.ts';
 
 type Request<Type extends PartitionRequest['type']> = PartitionRequest & { readonly type: Type };
-type Read = { readonly bytes: Uint8Array; readonly next: Offset; readonly lease?: Lease };
+type Read = { readonly bytes: Uint8Array; readonly next: Offset; readonly arenaRef?: ArenaRef };
 type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
 
 /** A location whose batches need no packs. */
@@ -204,7 +204,7 @@ export class ReadHandler {
   }
 
   replyRecords(message: Request<'read'>, from: Address, read: Read, remoteAborted?: readonly Aborted[]): void {
-    if (this.#fence(message, from)) read.lease?.release();
+    if (this.#fence(message, from)) read.arenaRef?.release();
     else this.#reply(from, this.#records(message, read, false, remoteAborted));
   }
 
@@ -213,9 +213,9 @@ export class ReadHandler {
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
     const ticket = this.#sequencer?.issueIfWide();
-    const { bytes, next, lease } = read;
+    const { bytes, next, arenaRef } = read;
     const stable = this.#stable;
-    let response: Records = { type: 'records', request, offset, begin, end, stable, next, bytes, lease, continues };
+    let response: Records = { type: 'records', request, offset, begin, end, stable, next, bytes, arenaRef, continues };
     if (aborted.length > 0) response = { ...response, aborted };
     return ticket === undefined ? response : { ...response, ticket };
   }
@@ -225,7 +225,7 @@ export class ReadHandler {
     this.reader.read(segment, offset, bytesMax, this.#endOfRead(message), (problem, read) => {
       // After a compaction gap, the first batch can lie beyond the limit.
       if (read !== null && this.#unresolvedBefore(read.next, message) !== undefined) {
-        read.lease.release();
+        read.arenaRef.release();
         this.#transactions.widenUnresolved(offset);
         this.read(message, from);
       } else if (problem === null) this.replyRecords(message, from, read ?? { bytes: NO_BYTES, next: offset });
@@ -471,30 +471,30 @@ export class ReadHandler {
 
   #findAt(location: Readable, base: Offset, time: number, search: Search): void {
     const { found, refuse, again } = search;
-    const look = (batch: Uint8Array, lease: Lease): void => this.#searchBatch(batch, lease, time, search);
+    const look = (batch: Uint8Array, arenaRef: ArenaRef): void => this.#searchBatch(batch, arenaRef, time, search);
     if (location.kind === 'chunk') look(location.chunk.batchAt(location.from), location.chunk.memory.retain());
     else if (location.kind === 'segment') {
       const { segment } = location;
       const { readableFrom: begin } = this.#log;
       this.reader.read(segment, base, 1, this.#log.highWatermark, (problem, read) => {
         if (this.#isGone(segment) || begin < this.#log.readableFrom) {
-          read?.lease.release();
+          read?.arenaRef.release();
           again();
-        } else if (read !== null) look(read.bytes, read.lease);
+        } else if (read !== null) look(read.bytes, read.arenaRef);
         else if (problem !== null) refuse(problem);
       });
     } else found(this.#log.highWatermark, -1);
   }
 
   /**
-   * Finds the record within a batch and releases the lease. Compressed batches go to a job thread; a full job queue
-   * yields OVERLOADED.
+   * Finds the record within a batch and releases the arena reference. Compressed batches go to a job thread; a full job
+   * queue yields OVERLOADED.
    */
-  #searchBatch(bytes: Uint8Array, lease: Lease, time: number, { found, refuse }: Search): void {
+  #searchBatch(bytes: Uint8Array, arenaRef: ArenaRef, time: number, { found, refuse }: Search): void {
     const batch = bytes.subarray(0, readBatchBytes(bytes));
     const piece: TimePiece = { batch, time, from: this.#log.readableFrom };
     const finish = ({ offset, timestamp }: TimeFound): void => {
-      lease.release();
+      arenaRef.release();
       found(Math.max(offset, this.#log.readableFrom) as Offset, timestamp);
     };
     if (isOpenForTime(batch)) finish(firstOfTime(piece, NO_CODECS));
@@ -503,7 +503,7 @@ export class ReadHandler {
         resume(() => {
           if (error === null) finish(result as TimeFound);
           else {
-            lease.release();
+            arenaRef.release();
             refuse(fault('OVERLOADED', `failed to search a compressed batch on a job thread: ${error}`));
           }
         }),
@@ -569,7 +569,7 @@ export class ReadHandler {
 
 function readOf({ chunk, from, to }: Located & { readonly kind: 'chunk' }): Read {
   const bytes = chunk.memory.bytes.subarray(chunk.positionAt(from) - chunk.start, chunk.endAt(to - 1) - chunk.start);
-  return { bytes, lease: chunk.memory.retain(), next: chunk.nextAt(to - 1) };
+  return { bytes, arenaRef: chunk.memory.retain(), next: chunk.nextAt(to - 1) };
 }
 
 const isSame = (a: Address, b: Address): boolean =>

@@ -2,7 +2,7 @@
  * Reads segment data that is no longer in memory. Locates batches through the segment index and verifies each against
  * its index entry. Requested reads run one at a time, in order; prefetches run alongside them.
  */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import { ENTRY_BYTES, readEntry } from '../../../src/core/log/format/entry.ts';
 import type { SegmentIndex } from '../../../src/core/log/format/segment-index.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
@@ -15,14 +15,14 @@ import { journalAddress } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PageCachePolicy } from './page-cache-policy.ts';
 import { RANGE_BYTES_MAX, ReadAhead, type ReadBudget, type ReadBytes, type ReadPosition } from './read-ahead.ts';
-import { type Leasing, type OnSegmentIndex, SegmentFiles } from './segment-files.ts';
+import { type Allocator, type OnSegmentIndex, SegmentFiles } from './segment-files.ts';
 
-/** Unverified segment bytes with their index. The receiver releases the lease. */
+/** Unverified segment bytes with their index. The receiver releases the arena reference. */
 export interface Piece {
   readonly segmentIndex: SegmentIndex;
   readonly plan: ReadPlan;
   readonly bytes: Uint8Array;
-  readonly lease: Lease;
+  readonly arenaRef: ArenaRef;
 }
 type OnRead = (fault: Fault | null, read: ReadBytes | null) => void;
 /** Limit per read, because large contiguous arena allocations often fail. */
@@ -81,7 +81,7 @@ export class PartitionReader {
       done(null, held);
       return;
     }
-    this.#files.withIndex(segment, offset, this.#lease, (failure, segmentIndex) => {
+    this.#files.withIndex(segment, offset, this.#allocate, (failure, segmentIndex) => {
       if (segmentIndex === null) {
         done(failure, null);
         return;
@@ -89,7 +89,7 @@ export class PartitionReader {
       const plan = planRead(this.#log, segmentIndex, offset, Math.min(bytesMax, READ_BYTES_MAX), upTo);
       if (!plan.ok) done(plan.fault, null);
       else if (plan.value === null) done(null, null);
-      else this.#readPlan(segment, segmentIndex, plan.value, this.#lease, done);
+      else this.#readPlan(segment, segmentIndex, plan.value, this.#allocate, done);
     });
   }
 
@@ -152,7 +152,7 @@ export class PartitionReader {
   piece(segment: Segment, offset: Offset, bytesMax: number, done: (piece: Piece | null) => void): void {
     this.#enqueue(
       (next) =>
-        this.#files.withIndex(segment, offset, this.#lease, (_failure, segmentIndex) => {
+        this.#files.withIndex(segment, offset, this.#allocate, (_failure, segmentIndex) => {
           const plan = segmentIndex === null ? null : planRead(this.#log, segmentIndex, offset, bytesMax);
           if (segmentIndex === null || plan?.ok !== true || plan.value === null) {
             next(() => done(null));
@@ -161,9 +161,11 @@ export class PartitionReader {
           const found = plan.value;
           this.#files.readBytes(
             { segment, position: found.position, length: found.length, cached: false },
-            this.#lease,
-            (_problem, bytes, lease) =>
-              next(() => done(bytes === null || lease === null ? null : { segmentIndex, plan: found, bytes, lease })),
+            this.#allocate,
+            (_problem, bytes, arenaRef) =>
+              next(() =>
+                done(bytes === null || arenaRef === null ? null : { segmentIndex, plan: found, bytes, arenaRef }),
+              ),
           );
         }),
       () => done(null),
@@ -180,7 +182,7 @@ export class PartitionReader {
   segmentIndex(segment: Segment, offset: Offset, done: OnSegmentIndex): void {
     this.#enqueue(
       (next) =>
-        this.#files.withIndex(segment, offset, this.#lease, (failure, segmentIndex) =>
+        this.#files.withIndex(segment, offset, this.#allocate, (failure, segmentIndex) =>
           next(() => done(failure, segmentIndex)),
         ),
       (refusal) => done(refusal, null),
@@ -196,11 +198,14 @@ export class PartitionReader {
   ): void {
     this.#enqueue(
       (next) =>
-        this.#files.readBytes({ segment, position, length, cached: false }, this.#lease, (failure, bytes, lease) =>
-          next(() => {
-            done(failure, bytes?.length === length ? bytes : null);
-            lease?.release();
-          }),
+        this.#files.readBytes(
+          { segment, position, length, cached: false },
+          this.#allocate,
+          (failure, bytes, arenaRef) =>
+            next(() => {
+              done(failure, bytes?.length === length ? bytes : null);
+              arenaRef?.release();
+            }),
         ),
       (refusal) => done(refusal, null),
     );
@@ -282,18 +287,18 @@ export class PartitionReader {
   }
 
   /** Allocates a read buffer. If memory is low, evicts this partition's caches, then asks all partitions to flush. */
-  readonly #lease = (length: number): Lease | null => {
-    const first = this.#context.lease(length);
+  readonly #allocate = (length: number): ArenaRef | null => {
+    const first = this.#context.allocate(length);
     if (first !== null) return first;
     this.#ahead.forget();
     this.#log.evict(0);
-    const second = this.#context.lease(length);
+    const second = this.#context.allocate(length);
     if (second === null) this.#context.send(journalAddress(this.#context.node, this.#context.shard), { type: 'hurry' });
     return second;
   };
 
   /** Allocates a prefetch buffer without evicting anything. */
-  readonly #spareLease = (length: number): Lease | null => this.#context.lease(length);
+  readonly #spareLease = (length: number): ArenaRef | null => this.#context.allocate(length);
 
   #damaged(first: Offset, behind: Offset, why: string): void {
     noteDamage(this.#log, first, behind);
@@ -301,34 +306,39 @@ export class PartitionReader {
     this.#context.log.error({ partition, from: first, to: behind - 1 }, `records are damaged: ${why}`);
   }
 
-  #readPlan(segment: Segment, segmentIndex: SegmentIndex, plan: ReadPlan, leasing: Leasing, done: OnRead): void {
+  #readPlan(segment: Segment, segmentIndex: SegmentIndex, plan: ReadPlan, allocator: Allocator, done: OnRead): void {
     const { position, length } = plan;
     const cached = this.#cachePolicy.isCached(segment);
-    this.#files.readBytes({ segment, position, length, cached }, leasing, (failure, bytes, lease) => {
-      if (bytes === null || lease === null) {
+    this.#files.readBytes({ segment, position, length, cached }, allocator, (failure, bytes, arenaRef) => {
+      if (bytes === null || arenaRef === null) {
         done(failure, null);
         return;
       }
       const found = checkRead(this.#log, segmentIndex, plan, bytes);
       if (found.wrong !== null && cached) {
         // Cached pages can be stale after a direct write. Reread from disk before reporting damage.
-        lease.release();
+        arenaRef.release();
         this.#cachePolicy.forget(segment);
-        this.#readPlan(segment, segmentIndex, plan, leasing, done);
+        this.#readPlan(segment, segmentIndex, plan, allocator, done);
         return;
       }
       this.#cachePolicy.read(segment, bytes.length, this.#context.monotonic());
-      this.#deliver(found, bytes, lease, done);
+      this.#deliver(found, bytes, arenaRef, done);
     });
   }
 
-  #deliver({ length, next, wrong }: ReturnType<typeof checkRead>, bytes: Uint8Array, lease: Lease, done: OnRead): void {
+  #deliver(
+    { length, next, wrong }: ReturnType<typeof checkRead>,
+    bytes: Uint8Array,
+    arenaRef: ArenaRef,
+    done: OnRead,
+  ): void {
     if (wrong !== null && length > 0) noteDamage(this.#log, wrong.base, wrong.next);
     if (wrong === null || length > 0) {
-      done(null, { bytes: bytes.subarray(0, length), lease, next });
+      done(null, { bytes: bytes.subarray(0, length), arenaRef, next });
       return;
     }
-    lease.release();
+    arenaRef.release();
     this.#damaged(wrong.base, wrong.next, 'the segment does not match its index');
     done(fault('DATA_DAMAGED', `offsets ${wrong.base} to ${wrong.next - 1} do not match their checksums`), null);
   }

@@ -2,7 +2,7 @@
  * Caches a few segment indexes and one open segment file for a partition's reads. Resources used by an in-flight read
  * stay valid after eviction.
  */
-import type { Context, Lease } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
 import { ENTRY_BYTES } from '../../../src/core/log/format/entry.ts';
 import { segmentIndexPath, segmentPath } from '../../../src/core/log/format/paths.ts';
@@ -15,11 +15,11 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 export type OnSegmentIndex = (fault: Fault | null, segmentIndex: SegmentIndex | null) => void;
-/** The receiver releases the lease. */
-export type OnBytes = (fault: Fault | null, bytes: Uint8Array | null, lease: Lease | null) => void;
+/** The receiver releases the arena reference. */
+export type OnBytes = (fault: Fault | null, bytes: Uint8Array | null, arenaRef: ArenaRef | null) => void;
 
 /** Allocates a read buffer, or returns null if memory is exhausted. */
-export type Leasing = (length: number) => Lease | null;
+export type Allocator = (length: number) => ArenaRef | null;
 /** A byte range of a segment file. */
 export interface Part {
   readonly segment: Segment;
@@ -31,7 +31,7 @@ export interface Part {
 
 interface CachedIndex {
   readonly segmentIndex: SegmentIndex;
-  readonly lease: Lease;
+  readonly arenaRef: ArenaRef;
 }
 interface OpenFile {
   readonly segment: Segment;
@@ -70,9 +70,9 @@ export class SegmentFiles {
     return known.indexOf(offset) < known.count ? known : null;
   }
 
-  /** Pins a cached index until the returned lease is released. */
-  hold(segment: Segment): Lease | null {
-    return this.#indexes.get(segment)?.lease.retain() ?? null;
+  /** Pins a cached index until the returned arena reference is released. */
+  hold(segment: Segment): ArenaRef | null {
+    return this.#indexes.get(segment)?.arenaRef.retain() ?? null;
   }
 
   forget(segment: Segment): void {
@@ -88,7 +88,7 @@ export class SegmentFiles {
   /**
    * Provides the segment's index, reloading it if the cached copy is too old to cover `offset`. Calls must not overlap.
    */
-  withIndex(segment: Segment, offset: Offset, leasing: Leasing, done: OnSegmentIndex): void {
+  withIndex(segment: Segment, offset: Offset, allocator: Allocator, done: OnSegmentIndex): void {
     const known = this.#indexes.get(segment);
     const covers = known !== undefined && known.segmentIndex.indexOf(offset) < known.segmentIndex.count;
     if (known !== undefined && (covers || known.segmentIndex.count === segment.indexed)) {
@@ -98,20 +98,20 @@ export class SegmentFiles {
       return;
     }
     this.#evictIndex(segment);
-    const lease = leasing(Math.max(segment.indexed * ENTRY_BYTES, 1));
-    if (lease === null) {
+    const arenaRef = allocator(Math.max(segment.indexed * ENTRY_BYTES, 1));
+    if (arenaRef === null) {
       done(fault('OVERLOADED', 'no memory is free for a read'), null);
       return;
     }
-    this.#load(segment, lease, done);
+    this.#load(segment, arenaRef, done);
   }
 
   #evictIndex(segment: Segment): void {
-    this.#indexes.get(segment)?.lease.release();
+    this.#indexes.get(segment)?.arenaRef.release();
     this.#indexes.delete(segment);
   }
 
-  #load(segment: Segment, lease: Lease, done: OnSegmentIndex): void {
+  #load(segment: Segment, arenaRef: ArenaRef, done: OnSegmentIndex): void {
     const { disk } = this.#context;
     // The index may grow during the read, so only the entries written by now are required.
     const end = segment.indexedTo;
@@ -119,67 +119,67 @@ export class SegmentFiles {
     disk.open(path, { mode: 'read' }, (error, file) =>
       resume(() => {
         if (file === undefined) {
-          lease.release();
+          arenaRef.release();
           done(this.#openFault(segment, path, error), null);
           return;
         }
-        this.#readIndex(file, segment, end, lease, done);
+        this.#readIndex(file, segment, end, arenaRef, done);
       }),
     );
   }
 
-  #readIndex(file: DiskFile, segment: Segment, end: Offset, lease: Lease, done: OnSegmentIndex): void {
+  #readIndex(file: DiskFile, segment: Segment, end: Offset, arenaRef: ArenaRef, done: OnSegmentIndex): void {
     const { disk } = this.#context;
-    disk.read(file, lease.bytes, 0, (error, count) =>
+    disk.read(file, arenaRef.bytes, 0, (error, count) =>
       resume(() => {
         disk.close(file, IGNORE_RESULT);
-        if (error === null) done(null, this.#keep(segment, end, lease, count ?? 0));
+        if (error === null) done(null, this.#keep(segment, end, arenaRef, count ?? 0));
         else {
-          lease.release();
+          arenaRef.release();
           done(readFault(file.path, error), null);
         }
       }),
     );
   }
 
-  #keep(segment: Segment, end: Offset, lease: Lease, count: number): SegmentIndex {
+  #keep(segment: Segment, end: Offset, arenaRef: ArenaRef, count: number): SegmentIndex {
     const place = { partition: this.#log.partition, base: segment.base, end };
-    const segmentIndex = new SegmentIndex(lease.bytes.subarray(0, count), place, this.#log.tools.crc32c);
+    const segmentIndex = new SegmentIndex(arenaRef.bytes.subarray(0, count), place, this.#log.tools.crc32c);
     for (const [first, behind] of segmentIndex.damaged) this.#damaged(first, behind, 'the segment index is corrupt');
     for (const oldest of this.#indexes.keys()) {
       if (this.#indexes.size < INDEXES_MAX) break;
       this.#evictIndex(oldest);
     }
-    this.#indexes.set(segment, { segmentIndex, lease });
+    this.#indexes.set(segment, { segmentIndex, arenaRef });
     return segmentIndex;
   }
 
   /** Reads up to `length` bytes, fewer at the end of the file. */
-  readBytes(part: Part, leasing: Leasing, done: OnBytes): void {
+  readBytes(part: Part, allocator: Allocator, done: OnBytes): void {
     const { position, length } = part;
     const from = floorBlock(position);
-    const lease = leasing(ceilBlock(position + length) - from);
-    if (lease === null) {
+    const arenaRef = allocator(ceilBlock(position + length) - from);
+    if (arenaRef === null) {
       done(fault('OVERLOADED', 'no memory is free for a read'), null, null);
       return;
     }
     this.#open(part, (failure, open) => {
       if (open === null) {
-        lease.release();
+        arenaRef.release();
         done(failure, null, null);
         return;
       }
       open.reads++;
-      this.#context.disk.read(open.file, lease.bytes, from, (error, count) =>
+      this.#context.disk.read(open.file, arenaRef.bytes, from, (error, count) =>
         resume(() => {
           open.reads--;
           if (open !== this.#file) this.#closeUnused(open);
           const begins = position - from;
           const ends = Math.max(begins, Math.min(count ?? 0, begins + length));
           const problem = error === null ? this.#lost(part.segment) : readFault(open.file.path, error);
-          if (problem === null) done(null, lease.bytes.subarray(begins, ends), lease);
+          if (problem === null) done(null, arenaRef.bytes.subarray(begins, ends), arenaRef);
           else {
-            lease.release();
+            arenaRef.release();
             done(problem, null, null);
           }
         }),

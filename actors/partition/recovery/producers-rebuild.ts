@@ -231,7 +231,7 @@ function readProducers(
   };
   readFrom(from);
 
-  function feed({ segmentIndex, plan, bytes, lease }: Piece): Offset {
+  function feed({ segmentIndex, plan, bytes, arenaRef }: Piece): Offset {
     let at = 0;
     for (let index = plan.from; index < plan.to; index++) {
       const entry = segmentIndex.entry(index);
@@ -243,7 +243,7 @@ function readProducers(
       }
       at += entry.length;
     }
-    lease.release();
+    arenaRef.release();
     const { next } = segmentIndex.entry(plan.to - 1);
     producers.commit(next);
     return next;

@@ -250,9 +250,9 @@ export class PartitionRecovery {
   }
 
   /** Packs may still have batches that were merged. They replace a suspect part of the index only if they have all of it. */
-  #takePacks(from: number, { batches: all, lease = NO_MEMORY, isComplete, contiguousTo }: Fetched): void {
+  #takePacks(from: number, { batches: all, arenaRef = NO_MEMORY, isComplete, contiguousTo }: Fetched): void {
     if (contiguousTo < this.suspectTo && from < this.suspectTo) {
-      lease.release();
+      arenaRef.release();
       this.#replayPacks(this.suspectTo);
       return;
     }
@@ -264,7 +264,7 @@ export class PartitionRecovery {
     };
     const { logEndOffset, active } = this.#log;
     const batches = all.map((batch) => clip(batch, logEndOffset, active?.bytes ?? 0));
-    this.#tails.push({ type: 'tail', file: PACKS, batches, durable: 0 as Offset, lease, taken });
+    this.#tails.push({ type: 'tail', file: PACKS, batches, durable: 0 as Offset, arenaRef, taken });
     this.#advance();
   }
 
@@ -297,7 +297,7 @@ export class PartitionRecovery {
     if (!this.#isRepairable) this.#isCutOff ||= this.#checkFlushed?.(log, this.#hasLostEpochs) === false;
     const batches = this.#isCutOff ? [] : this.#checkpointed.filter(({ entry }) => entry.next > log.flushedTo());
     if (batches.length > 0)
-      this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, lease: NO_MEMORY });
+      this.#tails.push({ type: 'tail', file: CHECKPOINT, batches, durable: 0 as Offset, arenaRef: NO_MEMORY });
     if (log.packState === 'packed') log.releaseIdleMemory();
     this.#tellJournal('recover');
   }
@@ -309,7 +309,7 @@ export class PartitionRecovery {
     sendOrRetry(this.#context, journal, { type, partition: this.#log.partition }, () => this.#tellJournal(type));
   }
 
-  /** Queues a window of replayed batches. Its lease is released once they have been applied. */
+  /** Queues a window of replayed batches. Its arena reference is released once they have been applied. */
   tail(message: Tail): void {
     const batches = message.batches.filter(({ entry }) => (entry.checkpoint ?? 0) === this.#log.checkpoint);
     if (batches.length > 0) this.#committed = message.durable;
@@ -337,7 +337,7 @@ export class PartitionRecovery {
       }
       this.#index = 0;
       this.#tails.shift();
-      tail.lease.release();
+      tail.arenaRef.release();
       if (tail.taken !== undefined) tail.taken();
       else if (tail.file !== CHECKPOINT) this.#tellJournal('tailTaken');
     }
@@ -481,8 +481,8 @@ export class PartitionRecovery {
   #readSegment(segment: SegmentId, position: number, length: number, done: (bytes: Uint8Array | null) => void): void {
     this.#busy = true;
     const from = floorBlock(position);
-    const lease = this.#context.lease(ceilBlock(position + length) - from);
-    if (lease === null) {
+    const arenaRef = this.#context.allocate(ceilBlock(position + length) - from);
+    if (arenaRef === null) {
       this.#awaitMemory(() => this.#readSegment(segment, position, length, done));
       return;
     }
@@ -490,7 +490,7 @@ export class PartitionRecovery {
     const { disk } = this.#context;
     const finish = (bytes: Uint8Array | null): void => {
       done(bytes);
-      lease.release();
+      arenaRef.release();
       this.#resume();
     };
     disk.open(path, { mode: 'read', direct: true }, (error, file) =>
@@ -500,13 +500,13 @@ export class PartitionRecovery {
           finish(null);
           return;
         }
-        disk.read(file, lease.bytes, from, (failure, count) =>
+        disk.read(file, arenaRef.bytes, from, (failure, count) =>
           resume(() => {
             disk.close(file, IGNORE_RESULT);
             if (failure !== null) this.#fail(path, failure);
             const begins = position - from;
             const whole = (count ?? 0) >= begins + length;
-            finish(whole ? lease.bytes.subarray(begins, begins + length) : null);
+            finish(whole ? arenaRef.bytes.subarray(begins, begins + length) : null);
           }),
         );
       }),

@@ -50,13 +50,14 @@ export class TierRequests {
   }
 
   #reply(message: Request<'read'>, from: Address, { bytes, next, aborted, loan }: RemoteResults['read']): void {
-    const lease = this.#context.lease(bytes.length);
-    if (lease !== null) copyBytes(lease.bytes, 0, bytes);
+    const arenaRef = this.#context.allocate(bytes.length);
+    if (arenaRef !== null) copyBytes(arenaRef.bytes, 0, bytes);
     const isIntact = this.#tier.returnLoan(loan);
-    if (lease === null) this.#refuse(message, from, fault('OVERLOADED', 'no memory is free for a remote read'));
-    else if (isIntact) this.#parts.reads.replyRecords(message, from, { bytes: lease.bytes, lease, next }, aborted);
+    if (arenaRef === null) this.#refuse(message, from, fault('OVERLOADED', 'no memory is free for a remote read'));
+    else if (isIntact)
+      this.#parts.reads.replyRecords(message, from, { bytes: arenaRef.bytes, arenaRef, next }, aborted);
     else {
-      lease.release();
+      arenaRef.release();
       this.#refuse(message, from, fault('OVERLOADED', 'a remote read waited too long for its shard'));
     }
   }

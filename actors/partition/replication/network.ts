@@ -94,10 +94,10 @@ export class PartitionNetwork implements ReplicaNetwork {
   }
 
   send(node: NodeId, message: PeerMessage): void {
-    const { bytes, lease } = message as Message;
+    const { bytes, arenaRef } = message as Message;
     const route = this.#route(node);
     route.hasTurn = false;
-    if (this.#context.send(route.replicator, message) === 'full') lease?.release();
+    if (this.#context.send(route.replicator, message) === 'full') arenaRef?.release();
     else if (bytes !== undefined) this.#queuedBytes.set(node, (this.#queuedBytes.get(node) ?? 0) + bytes.length);
   }
 

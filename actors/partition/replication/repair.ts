@@ -2,7 +2,7 @@
  * Repairs corrupt ranges from other replicas. The damaged segment is rewritten as a new generation, as in compaction,
  * from its own intact batches and the peers' copies of the rest. Replicas with different damage can repair each other.
  */
-import type { Context, Lease, Timer } from '../../../runtime/actor.ts';
+import type { ArenaRef, Context, Timer } from '../../../runtime/actor.ts';
 import { pack } from '../../../src/core/log/compaction/cleaner.ts';
 import { hasDamage, replaceGroup } from '../../../src/core/log/compaction/plan.ts';
 import { damageAt } from '../../../src/core/log/partition/reading.ts';
@@ -30,7 +30,7 @@ interface Run {
   readonly segment: Segment;
   readonly peers: readonly NodeId[];
   readonly output: SegmentOutput;
-  readonly buffer: Lease;
+  readonly buffer: ArenaRef;
   /** The output covers the offsets below this one. */
   next: Offset;
   entries: number;
@@ -80,7 +80,7 @@ export class PartitionRepair {
     if (segment === undefined || peers.length === 0) return;
     if (segment === log.active) log.roll(log.logEndOffset, this.#context.now());
     if (!isSealed(segment) || !flushing.settled) return;
-    const buffer = peers.some(this.#network.isReachable) ? this.#context.lease(OUTPUT_BYTES) : null;
+    const buffer = peers.some(this.#network.isReachable) ? this.#context.allocate(OUTPUT_BYTES) : null;
     if (buffer === null) {
       this.#backOff(RETRY_MS_MIN);
       return;
@@ -157,7 +157,7 @@ export class PartitionRepair {
     const from = Math.max(run.next, Math.min(range.start, readBaseOffset(range.bytes as Uint8Array))) as Offset;
     const batches = [...batchesOfRange(range, from, tools.crc32c)];
     const packed = pack(batches, { partition, segment: run.segment.base, position: run.output.bytes });
-    range.lease?.release();
+    range.arenaRef?.release();
     run.next = range.end;
     run.lacking = 0;
     run.entries += batches.length;

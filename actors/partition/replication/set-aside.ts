@@ -77,7 +77,7 @@ export class SetAside {
       const damage = damageAt(log, offset);
       if (batches !== null) {
         const bytes = new Uint8Array(batches.payload.bytes ?? []);
-        batches.payload.lease?.release();
+        batches.payload.arenaRef?.release();
         this.isEmpty = false;
         this.#append(bytes, () => this.#copy(batches.next));
       } else if (damage !== null) this.#copy(damage[1]);

@@ -171,7 +171,11 @@ export class PartitionStore implements ReplicaStore {
         chunk.positionAt(from) - chunk.start,
         chunk.endAt(to - 1) - chunk.start,
       );
-      done({ base: chunk.baseAt(from), next: chunk.nextAt(to - 1), payload: { bytes, lease: chunk.memory.retain() } });
+      done({
+        base: chunk.baseAt(from),
+        next: chunk.nextAt(to - 1),
+        payload: { bytes, arenaRef: chunk.memory.retain() },
+      });
     } else {
       this.#parts.maintenance.used();
       this.#parts.reads.reader.read(located.value.segment, offset, bytesMax, limit, (_fault, read) =>
@@ -179,7 +183,7 @@ export class PartitionStore implements ReplicaStore {
           read && {
             base: readBaseOffset(read.bytes),
             next: read.next,
-            payload: { bytes: read.bytes, lease: read.lease },
+            payload: { bytes: read.bytes, arenaRef: read.arenaRef },
           },
         ),
       );

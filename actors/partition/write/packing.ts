@@ -61,9 +61,9 @@ export class PartitionPacking {
     }
     this.#sent = { base: first.base, position: first.position, next: last.next };
     for (const { extent, entries, bytes, memory } of found) {
-      const [lease, isFirst, isLast] = [memory.retain(), extent === first, extent === last];
-      if (this.#send({ type: 'extent', extent, entries, bytes, lease, isFirst, isLast })) continue;
-      lease.release();
+      const [arenaRef, isFirst, isLast] = [memory.retain(), extent === first, extent === last];
+      if (this.#send({ type: 'extent', extent, entries, bytes, arenaRef, isFirst, isLast })) continue;
+      arenaRef.release();
       return;
     }
     // The folder keeps the partition's id from being issued again if the catalog loses it.

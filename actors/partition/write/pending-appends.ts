@@ -23,7 +23,7 @@ export class PendingAppends {
   #shortageSince: number | null = null;
   /** Ends the wait for memory. Only one is kept, so that failed attempts do not accumulate timers. */
   #timeout: Timer | null = null;
-  /** Whether a `whenLeasable` notification is pending. */
+  /** Whether a `whenAllocatable` notification is pending. */
   #notificationPending = false;
 
   /** @param retry called when memory may be available, to retry all queued appends. */
@@ -85,7 +85,7 @@ export class PendingAppends {
       this.#notificationPending = false;
       this.#tryAgain();
     });
-    this.#context.whenLeasable(onMemory);
+    this.#context.whenAllocatable(onMemory);
   }
 
   /** The queue may now be waiting for the tail block instead, which triggers its own retry. */

@@ -114,7 +114,7 @@ export class PageLoader {
       const response = yield* wait<PartitionReply<'records'>>((then) => client.readBatch(RELOCATION_LOG, offset, then));
       const isGone = response.type === 'refused' && this.#indexOf({ queue, page: top }) === undefined;
       const pieces = isGone ? null : this.#piecesIn(response, source);
-      if (response.type === 'records') response.lease?.release();
+      if (response.type === 'records') response.arenaRef?.release();
       if (pieces !== null) return pieces;
     }
     return null;
@@ -172,7 +172,7 @@ export class PageLoader {
       this.#reading--;
       const index = this.#indexOf(load);
       const pieces = index && this.#piecesIn(response, load);
-      if (response.type === 'records') response.lease?.release();
+      if (response.type === 'records') response.arenaRef?.release();
       if (pieces === null) return this.#retry(load);
       if (index && pieces) this.#insert(load, index, pieces);
       this.#finish(load);

@@ -86,7 +86,7 @@ export class SparseReads {
           partition,
           ticketed: needsTicket(topic, partition),
         });
-      response.lease?.release();
+      response.arenaRef?.release();
       then(message);
     });
   }

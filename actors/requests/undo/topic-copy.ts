@@ -78,9 +78,9 @@ function* read(
     if (!begin.ok) return begin;
     return begin.value.offset > from ? yield* read(context, topic, index, begin.value.offset, bytesMax) : reply;
   }
-  const { next, stable, aborted = [], lease } = reply.value;
+  const { next, stable, aborted = [], arenaRef } = reply.value;
   const bytes = new Uint8Array(reply.value.bytes);
-  lease?.release();
+  arenaRef?.release();
   if (bytes.length === 0) return ok({ messages: [], next, stable });
   const bodies = !hasCompressedBatch(bytes)
     ? ok(undefined)

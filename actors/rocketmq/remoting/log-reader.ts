@@ -67,14 +67,14 @@ export class LogReader {
     if (response === null) return null;
     const { begin, stable: end, aborted = [] } = response;
     if (response.bytes.length === 0) {
-      response.lease?.release();
+      response.arenaRef?.release();
       return { messages: [], next: response.next, begin, end, memoryBytes: 0 };
     }
     const place = { log, topic: topic.id, partition: id<PartitionIndex>(queueId), first: offset, aborted };
     const isCompressed = hasCompressedBatch(response.bytes);
     const read = { ...place, bytes: isCompressed ? copyOf(response.bytes) : response.bytes };
     const plain = isCompressed ? undefined : bytesMax === 1 ? decodeExcerpt(read, 1) : this.#decodeShared(read);
-    response.lease?.release();
+    response.arenaRef?.release();
     const span = plain ?? decodeSpan(read, yield* this.#decompress(read.bytes));
     if (span.lost)
       throw new RocketmqError(

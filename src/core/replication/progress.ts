@@ -179,7 +179,7 @@ export class Progress implements Acknowledgement {
   #send(cursor: Cursor, message: Replicate | Reset | null): void {
     this.#isReading = false;
     if (this.#cursor !== cursor) {
-      if (message?.type === 'replicate') message.lease?.release();
+      if (message?.type === 'replicate') message.arenaRef?.release();
       return;
     }
     if (message?.type === 'replicate') {

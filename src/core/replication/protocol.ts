@@ -33,15 +33,15 @@ export function positionOf({
   return { epochs, logStartOffset, logEndOffset, highWatermark, purgedTo };
 }
 
-/** Batches, and the memory that holds them. Sending a message passes its lease on. */
+/** Batches, and the memory that holds them. Sending a message passes its arena reference on. */
 export interface Payload {
   readonly bytes?: Uint8Array | undefined;
-  readonly lease?: PayloadLease | undefined;
+  readonly arenaRef?: PayloadArenaRef | undefined;
 }
 
-interface PayloadLease {
+interface PayloadArenaRef {
   readonly bytes: Uint8Array;
-  retain(): PayloadLease;
+  retain(): PayloadArenaRef;
   release(): void;
 }
 

@@ -82,7 +82,7 @@ export function nextTransfer(
       done(replicateMessage(sender, cursor.next, Math.min(next, limit) as Offset, payload));
       return;
     }
-    payload.lease?.release();
+    payload.arenaRef?.release();
     if (isDeleted) nextTransfer(sender, cursor, done, bytesMax);
     else done({ type: 'reset', epoch, start, source: positionOf(log), producers: store.producersAt(start) });
   };

@@ -18,13 +18,13 @@ export interface Probe {
 
 const INTERVAL_MS = 10_000;
 
-// A shard does not expose its arena, so the first lease is intercepted to find it.
+// A shard does not expose its arena, so the first arena reference is intercepted to find it.
 let arena: Arena | undefined;
-const { lease } = Arena.prototype;
-Arena.prototype.lease = function (length) {
+const { allocate } = Arena.prototype;
+Arena.prototype.allocate = function (length) {
   arena = this;
-  Arena.prototype.lease = lease;
-  return this.lease(length);
+  Arena.prototype.allocate = allocate;
+  return this.allocate(length);
 };
 
 // V8 optimizes a function once it has run often enough, so each shard gains code for hours as rarer functions qualify.
@@ -46,7 +46,7 @@ setInterval(() => {
     heap: heapUsed,
     code: code.code_and_metadata_size + code.bytecode_and_metadata_size,
     buffers: arrayBuffers,
-    arena: arena?.bytesLeased ?? 0,
+    arena: arena?.bytesAllocated ?? 0,
     resident: rss,
   };
   writeSync(2, `${JSON.stringify(probe)}\n`);

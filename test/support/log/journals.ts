@@ -44,7 +44,7 @@ export function store(partition: number, base: number, rest: Partial<Store<strin
   };
   writeEntry(entry, 0, fields as never, INDEX_SEED);
   const client = `client ${partition}`;
-  return { partition: place.partition, era: 1, entry, body, lease: undefined, flushIntervalMs: 0, client, ...rest };
+  return { partition: place.partition, era: 1, entry, body, arenaRef: undefined, flushIntervalMs: 0, client, ...rest };
 }
 
 export function give(journal: Journal<string>, request: Store<string>): void {

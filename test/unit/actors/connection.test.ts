@@ -366,7 +366,7 @@ test('a disconnect in the middle of a request leaks no actors or memory', async 
     }
     const honest = await world.client();
     await until(() => world.connections() === 1);
-    // The buffer shared by small leases stays allocated.
+    // The buffer shared by small arena references stays allocated.
     await until(() => world.shards.shard(0).inspect().bytesLeased <= 65_536);
     t.pass();
     await honest.ask({ call: 'topics' });

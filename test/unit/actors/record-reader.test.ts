@@ -139,8 +139,10 @@ function readerOf(batchSizes: readonly number[]) {
       const bytes = Buffer.concat(parts.map((part) => part.bytes));
       cost.reads++;
       cost.bytes += bytes.length;
-      // The log goes on, so no read starts a watch. The memory of a released lease is used again.
-      pending.push(() => then({ type: 'records', bytes, stable: end + 1, lease: { release: () => bytes.fill(0xff) } }));
+      // The log goes on, so no read starts a watch. The memory of a released arena reference is used again.
+      pending.push(() =>
+        then({ type: 'records', bytes, stable: end + 1, arenaRef: { release: () => bytes.fill(0xff) } }),
+      );
     },
   };
   const budget = new HeapBudget(64 * MIB);

@@ -21,11 +21,11 @@ function measure(head: Uint8Array) {
     : ok(length);
 }
 
-/** Grants or denies leases and deliveries according to a script, and records the delivered frames. */
+/** Grants or denies arena references and deliveries according to a script, and records the delivered frames. */
 class Owner {
   readonly frames: Uint8Array[] = [];
   readonly script: boolean[];
-  leased = 0;
+  allocated = 0;
 
   constructor(script: readonly boolean[]) {
     this.script = [...script];
@@ -34,16 +34,16 @@ class Owner {
   #may(): boolean {
     return this.script.shift() ?? true;
   }
-  lease(length: number): Memory | null {
+  allocate(length: number): Memory | null {
     if (!this.#may()) return null;
-    this.leased++;
-    return { bytes: new Uint8Array(length).fill(0xee), release: () => void this.leased-- };
+    this.allocated++;
+    return { bytes: new Uint8Array(length).fill(0xee), release: () => void this.allocated-- };
   }
-  readonly leaseShort = this.lease;
-  take(frame: Uint8Array, lease: Memory | undefined): boolean {
+  readonly allocateShort = this.allocate;
+  take(frame: Uint8Array, arenaRef: Memory | undefined): boolean {
     if (!this.#may()) return false;
     this.frames.push(frame.slice());
-    lease?.release();
+    arenaRef?.release();
     return true;
   }
 }
@@ -56,7 +56,7 @@ const frames = fc.array(
   { maxLength: 12 },
 );
 
-test('any chunking yields the same frames, with random lease and delivery failures', (t) => {
+test('any chunking yields the same frames, with random arena reference and delivery failures', (t) => {
   const cuts = fc.array(fc.integer({ min: 1, max: 5_000 }), { minLength: 1, maxLength: 10 });
   fc.assert(
     fc.property(frames, cuts, fc.array(fc.boolean(), { maxLength: 30 }), (sent, sizes, script) => {
@@ -77,7 +77,7 @@ test('any chunking yields the same frames, with random lease and delivery failur
         owner.frames,
         sent.map(({ length, fill }) => toyFrame(length, fill)),
       );
-      t.is(owner.leased, 0);
+      t.is(owner.allocated, 0);
       t.false(assembler.midFrame);
       t.is(assembler.framesTaken, sent.length);
     }),
@@ -100,21 +100,21 @@ test('chunks received while blocked are buffered in order', (t) => {
   );
 });
 
-test('an invalid header is reported before memory is leased', (t) => {
+test('an invalid header is reported before memory is allocated', (t) => {
   const owner = new Owner([]);
   const assembler = new Assembler<Memory>(owner, HEAD_BYTES);
   assembler.push(new Uint8Array([0xff, 0xff]));
   const progress = assembler.push(new Uint8Array([0xff, 0xff, 1, 2, 3]));
   t.like(progress, { type: 'broken', fault: { code: 'BAD_FRAME' } });
-  t.is(owner.leased, 0);
+  t.is(owner.allocated, 0);
 });
 
 test('release frees the memory of a partial frame', (t) => {
   const owner = new Owner([]);
   const assembler = new Assembler<Memory>(owner, HEAD_BYTES);
   assembler.push(toyFrame(9_000, 1).subarray(0, 5_000));
-  t.is(owner.leased, 1);
+  t.is(owner.allocated, 1);
   t.true(assembler.midFrame);
   assembler.release();
-  t.is(owner.leased, 0);
+  t.is(owner.allocated, 0);
 });

@@ -13,8 +13,8 @@ export interface Store<Client> {
   readonly entry: Uint8Array;
   /** Null for a batch that goes to its segment directly. */
   readonly body: Uint8Array | null;
-  /** The lease that keeps `body` valid. */
-  readonly lease: Memory | undefined;
+  /** The arena reference that keeps `body` valid. */
+  readonly arenaRef: Memory | undefined;
   /** Maximum delay before the fsync; 0 syncs with the write. */
   readonly flushIntervalMs: number;
   /** No client waits for the batch. */
@@ -23,7 +23,7 @@ export interface Store<Client> {
 }
 
 export function release<Client>(request: Store<Client>): void {
-  request.lease?.release();
+  request.arenaRef?.release();
 }
 
 export type JournalEffect<Client> =

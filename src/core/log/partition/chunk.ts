@@ -20,7 +20,7 @@ import {
 } from '../format/entry.ts';
 import type { Segment } from './segment.ts';
 
-/** Page-aligned, reference-counted memory leased from an arena. */
+/** Page-aligned, reference-counted memory allocated from an arena. */
 export interface Memory {
   readonly bytes: Uint8Array;
   retain(): Memory;
@@ -29,7 +29,7 @@ export interface Memory {
 /** Placeholder for a chunk that has only index entries. */
 export const NO_MEMORY: Memory = { bytes: new Uint8Array(0), retain: () => NO_MEMORY, release: () => {} };
 /** Returns null if no memory is available. */
-export type LeaseMemory = (length: number) => Memory | null;
+export type Allocate = (length: number) => Memory | null;
 
 export const floorBlock = (position: number): number => position - (position % BLOCK_BYTES);
 export const ceilBlock = (position: number): number => floorBlock(position + BLOCK_BYTES - 1);

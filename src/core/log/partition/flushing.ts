@@ -18,7 +18,7 @@ export type Work =
       readonly kind: 'segment';
       readonly segment: Segment;
       readonly views: readonly Uint8Array[];
-      /** The leases backing `views`, to be held until the write completes. */
+      /** The arena references backing `views`, to be held until the write completes. */
       readonly memories: readonly Memory[];
       readonly position: number;
       readonly durable: boolean;

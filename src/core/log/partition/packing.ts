@@ -9,7 +9,7 @@ import { BLOCK_BYTES, KIB, MIB } from '../../../model/limits.ts';
 import { CHECKPOINT_NUMBER_MAX } from '../format/checkpoint.ts';
 import { DAMAGED_FLAG, ENTRY_BYTES, readEntryEpoch, readEntryFlags } from '../format/entry.ts';
 import { clip, EXTENT_OFFSETS_MAX, type Extent } from '../format/pack.ts';
-import { Chunk, ceilBlock, type LeaseMemory, type Memory } from './chunk.ts';
+import { type Allocate, Chunk, ceilBlock, type Memory } from './chunk.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { noteDamage } from './reading.ts';
 import type { TailBatch } from './replay.ts';
@@ -110,12 +110,12 @@ export function packedOnly(log: PartitionLog): { readonly from: Offset; readonly
 }
 
 /** Copies consecutive batches into a chunk outside the log, and notes the damaged ones. Null if memory is exhausted. */
-export function chunkOf(log: PartitionLog, batches: readonly TailBatch[], lease: LeaseMemory): Chunk | null {
+export function chunkOf(log: PartitionLog, batches: readonly TailBatch[], allocate: Allocate): Chunk | null {
   const [first, last] = [batches[0]?.entry, batches.at(-1)?.entry];
   const segment = log.segments.find(({ end }) => end > (first?.base ?? end));
   assert(first !== undefined && last !== undefined && segment !== undefined, 'packed batches must be part of the log');
   const used = (first.position % BLOCK_BYTES) + last.position + last.length - first.position;
-  const memory = lease(ceilBlock(used) + BLOCK_BYTES);
+  const memory = allocate(ceilBlock(used) + BLOCK_BYTES);
   if (memory === null) return null;
   const chunk = new Chunk(segment, memory, first.base, new Uint8Array(0), first.position);
   for (const { entry, body, damaged } of batches) {
@@ -127,14 +127,14 @@ export function chunkOf(log: PartitionLog, batches: readonly TailBatch[], lease:
 }
 
 /** Puts the batches that were only in packs in front of the log's chunks. Returns false if memory is exhausted. */
-export function unpack(log: PartitionLog, batches: readonly TailBatch[], lease: LeaseMemory): boolean {
+export function unpack(log: PartitionLog, batches: readonly TailBatch[], allocate: Allocate): boolean {
   const range = packedOnly(log);
   assert(range !== null, 'the log must lack some packed batches');
   const end = log.chunks[0]?.positionAt(0) ?? Number.POSITIVE_INFINITY;
   const wanted = batches
     .filter(({ entry }) => entry.base < range.to)
     .map((batch) => cut(clip(batch, range.from, log.packedFrom), range.to, end));
-  const chunk = chunkOf(log, wanted, lease);
+  const chunk = chunkOf(log, wanted, allocate);
   if (chunk === null) return false;
   assert(chunk.first === range.from && chunk.next === range.to, 'the packs must have the batches that were evicted');
   log.chunks.unshift(chunk);

@@ -16,7 +16,7 @@ import { segmentMsOf, type TopicSettings } from '../../../model/topic.ts';
 import { DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { MemoryClaim } from '../memory-topics.ts';
 import type { ProducersSnapshot } from '../producers/producers.ts';
-import { Chunk, ceilBlock, floorBlock, type LeaseMemory } from './chunk.ts';
+import { type Allocate, Chunk, ceilBlock, floorBlock } from './chunk.ts';
 import { DirectBatches } from './direct.ts';
 import { isSealed, openSegment, type Segment } from './segment.ts';
 import { isFarFuture, noteAppended } from './segment-age.ts';
@@ -33,7 +33,7 @@ export const SEGMENT_ENTRIES_MAX = 65_536;
 
 export interface Tools {
   readonly crc32c: Crc32c;
-  readonly lease: LeaseMemory;
+  readonly allocate: Allocate;
   /** Largest batch that the shard's memory can handle, whatever a topic allows. */
   readonly batchBytesLimit?: number;
   /** Only for an in-memory log, whose chunks count against the share of its topic's owner. */
@@ -304,7 +304,7 @@ export class PartitionLog {
     const most = Math.max(CHUNK_BYTES_FIRST, floorBlock(Math.min(this.cacheBytesMax, CHUNK_BYTES_MAX)));
     this.#chunkBytes = Math.min(this.chunks.length > 0 ? 2 * this.#chunkBytes : this.#chunkBytes, most);
     const wanted = Math.max(least, this.#chunkBytes);
-    const memory = this.#leaseSome(this.tools.claim?.check(wanted) ? least : wanted, least);
+    const memory = this.#allocateSome(this.tools.claim?.check(wanted) ? least : wanted, least);
     if (memory === null) return null;
     this.tools.claim?.note(memory.bytes.length);
     const chunk = new Chunk(segment, memory, this.logEndOffset, tailBlock);
@@ -313,11 +313,11 @@ export class PartitionLog {
     return chunk;
   }
 
-  #leaseSome(wanted: number, least: number): ReturnType<LeaseMemory> {
-    const memory = this.tools.lease(wanted);
+  #allocateSome(wanted: number, least: number): ReturnType<Allocate> {
+    const memory = this.tools.allocate(wanted);
     if (memory !== null) return memory;
     this.evict(0);
-    return this.tools.lease(least);
+    return this.tools.allocate(least);
   }
 
   /** File position of the active segment's partial tail block. */

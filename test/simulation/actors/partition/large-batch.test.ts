@@ -7,7 +7,7 @@ const P = 64;
 
 test('a 17 MiB batch is recovered after a power failure and read from disk', (t) => {
   const world = new StorageWorld({ settings: { batchBytesMax: 20 * MIB }, arenaBytes: 80 * MIB });
-  const request = world.appendLeased(P, batch(['x'.repeat(17 * MIB)])) ?? -1;
+  const request = world.appendFromArena(P, batch(['x'.repeat(17 * MIB)])) ?? -1;
   world.until(() => world.answer(request) !== undefined);
   t.is(world.outcome(request), 0);
   world.restart('power');

@@ -90,7 +90,7 @@ test('pending appends leave the log enough memory to make progress', (t) => {
   // Fill all free memory with request frames.
   for (let passed = 0; passed < 2_000; passed += 4) {
     for (;;) {
-      const request = world.appendLeased(P + (requests.length % 4), large);
+      const request = world.appendFromArena(P + (requests.length % 4), large);
       if (request === null) break;
       requests.push(request);
     }
@@ -105,7 +105,7 @@ test('appends queued during startup leave the journal enough memory to start', (
   const large = batch(['x'.repeat(500 * KIB)]);
   const requests: number[] = [];
   for (;;) {
-    const request = world.appendLeased(P + (requests.length % 4), large);
+    const request = world.appendFromArena(P + (requests.length % 4), large);
     if (request === null) break;
     requests.push(request);
   }

@@ -80,7 +80,7 @@ export class ConnectionWorld {
   /** Summed over the shards. */
   readonly counters = new Map<string, number>();
   readonly metadata = new ShardMetadata(id(1));
-  leasesFull = false;
+  arenaRefsFull = false;
   /** Delay of the replies to topic lookups. */
   lookupMs = 0;
   readonly shards: InProcessShards;
@@ -250,7 +250,7 @@ export class ConnectionWorld {
         };
         if (number === 67 && message.type === 'append') throw new Error('injected failure');
         if (number !== 66) this.#serve(context, log, message, answer);
-        if (message.type === 'append') message.lease?.release();
+        if (message.type === 'append') message.arenaRef?.release();
       },
     } as Actor;
   }
@@ -268,13 +268,13 @@ export class ConnectionWorld {
     else if (type === 'describe') answer(log.described(request));
     else if (type === 'read') {
       const read = log.read(message.offset, message.bytesMax);
-      const lease = 'code' in read ? null : context.lease(Math.max(1, read.bytes.length));
+      const arenaRef = 'code' in read ? null : context.allocate(Math.max(1, read.bytes.length));
       if ('code' in read) answer({ type: 'refused', request, fault: read });
-      else if (lease === null) answer({ type: 'refused', request, fault: fault('OVERLOADED', 'no room') });
+      else if (arenaRef === null) answer({ type: 'refused', request, fault: fault('OVERLOADED', 'no room') });
       else {
-        lease.bytes.set(read.bytes);
-        const bytes = lease.bytes.subarray(0, read.bytes.length);
-        answer({ type: 'records', request, begin, end, stable: end, next: id(read.next), bytes, lease });
+        arenaRef.bytes.set(read.bytes);
+        const bytes = arenaRef.bytes.subarray(0, read.bytes.length);
+        answer({ type: 'records', request, begin, end, stable: end, next: id(read.next), bytes, arenaRef });
       }
     }
   }

@@ -1,5 +1,5 @@
 /**
- * Actors for the worker thread tests. Pingers exchange inline and leased messages with counters on every shard. A
+ * Actors for the worker thread tests. Pingers exchange inline and allocated messages with counters on every shard. A
  * saboteur on the last shard (the last two, if there are three) makes its thread fail on request.
  */
 import type { Actor, Address, Context, Message, Tree } from '../../../../runtime/actor.ts';
@@ -39,9 +39,9 @@ class Counter implements Actor<CounterInbox> {
     this.#context = context;
   }
 
-  receive({ n, bytes, lease }: CounterInbox, from: Address): void {
+  receive({ n, bytes, arenaRef }: CounterInbox, from: Address): void {
     const sum = (bytes?.[0] ?? 0) + (bytes?.at(-1) ?? 0);
-    lease?.release();
+    arenaRef?.release();
     this.#context.reply(from, { type: 'pong', n, sum } as Message);
   }
 }
@@ -98,14 +98,14 @@ class Pinger implements Actor<PingerInbox> {
     const to: Address<CounterInbox> = { node: this.#context.node, name: `counter/${shard}`, incarnation: 0 };
     const n = ++this.#n;
     let ping: CounterInbox = { type: 'ping', n };
-    const lease = n % 2 === 0 ? this.#context.lease(LARGE_BYTES) : null;
-    if (lease !== null) {
-      lease.bytes.fill(n & 0x7f);
-      ping = { ...ping, bytes: lease.bytes, lease };
+    const arenaRef = n % 2 === 0 ? this.#context.allocate(LARGE_BYTES) : null;
+    if (arenaRef !== null) {
+      arenaRef.bytes.fill(n & 0x7f);
+      ping = { ...ping, bytes: arenaRef.bytes, arenaRef };
     } else if (n % 2 === 0) return;
     this.#context.watch(to);
     if (this.#context.send(to, ping) === 'sent') this.#waiting[shard] = n;
-    else lease?.release();
+    else arenaRef?.release();
   }
 }
 

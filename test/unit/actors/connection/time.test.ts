@@ -4,7 +4,7 @@ import { makeConnection } from '../../../../actors/connection/connection.ts';
 import { type ListenerInit, type LoadProtocol, makeListener } from '../../../../actors/listener/listener.ts';
 import { nativeSessionFactory } from '../../../../actors/listener/native.ts';
 import { produceStage } from '../../../../actors/node.ts';
-import type { Kind, Lease, Message } from '../../../../runtime/actor.ts';
+import type { ArenaRef, Kind, Message } from '../../../../runtime/actor.ts';
 import { fieldsCodec } from '../../../../runtime/transport/envelope.ts';
 import { GROUP_BOUNDS } from '../../../../src/model/group-settings.ts';
 import { HeapBudget } from '../../../../src/model/heap-account.ts';
@@ -179,13 +179,14 @@ test('reading resumes if memory is freed before the actor handles the shortage',
   write(...hello);
   socket.flushed();
   const { arena } = world.shards.shard(0);
-  const taken: Lease[] = [];
-  for (let lease = arena.lease(BLOCK_BYTES); lease !== null; lease = arena.lease(BLOCK_BYTES)) taken.push(lease);
+  const taken: ArenaRef[] = [];
+  for (let arenaRef = arena.allocate(BLOCK_BYTES); arenaRef !== null; arenaRef = arena.allocate(BLOCK_BYTES))
+    taken.push(arenaRef);
   const claim = new Uint8Array(HEADER_BYTES);
   claim.set([0, 0, 0x60, 0, 1, 1], 0);
   socket.handlers?.data(claim);
   t.true(socket.paused);
-  for (const lease of taken) lease.release();
+  for (const arenaRef of taken) arenaRef.release();
   world.clock.settle();
   t.false(socket.paused);
 });

@@ -11,8 +11,11 @@ test('a response whose first extent was not wanted is dropped whole', (t) => {
   const round = new PackRound(context as never, plan as never);
   const add = (isFirst: boolean): boolean => {
     const extent = { partition: PARTITION, count: 0, length: 0 };
-    const [entries, bytes, lease] = [new Uint8Array(0), new Uint8Array(0), { release: () => {} }];
-    return round.add({ type: 'extent', extent, entries, bytes, lease, isFirst, isLast: false } as never, {} as never);
+    const [entries, bytes, arenaRef] = [new Uint8Array(0), new Uint8Array(0), { release: () => {} }];
+    return round.add(
+      { type: 'extent', extent, entries, bytes, arenaRef, isFirst, isLast: false } as never,
+      {} as never,
+    );
   };
   round.begin();
   t.false(add(true));

@@ -8,9 +8,9 @@ import { until } from '../../../support/until.ts';
 
 const outcomes = (reply: Reply): unknown[] =>
   (reply as ProduceReply).parts.map((part) => ('fault' in part ? part.fault.code : part.baseOffset));
-const leased = (world: ConnectionWorld): number =>
+const allocated = (world: ConnectionWorld): number =>
   [0, 1].reduce((sum, shard) => sum + world.shards.shard(shard).inspect().bytesLeased, 0);
-/** Each arena keeps the block that small leases are taken from. */
+/** Each arena keeps the block that small arena references are taken from. */
 const SLAB_BYTES = 64 * 1024;
 
 test('small batches for another shard share messages, and keep their bytes and order', async (t) => {
@@ -29,7 +29,7 @@ test('small batches for another shard share messages, and keep their bytes and o
     // Each request passes to and from the stage, and to and from the partition. Far fewer go between the shards.
     const messages = (world.counters.get('actor_messages') ?? 0) - before - 4 * batches.length;
     t.true(messages < 0.75 * batches.length, `${messages} messages`);
-    t.true(leased(world) <= 2 * SLAB_BYTES);
+    t.true(allocated(world) <= 2 * SLAB_BYTES);
   });
 });
 
@@ -93,7 +93,7 @@ test('the crash of a stage closes only the connections that wait for it, and lea
     await until(() => waiting.closed && world.connections() === 1);
     t.deepEqual(outcomes(await idle.ask(produce([0, batchOf(1)]))), [1]);
     t.true(world.heapBudget.bytes < budget);
-    t.true(leased(world) <= 2 * SLAB_BYTES);
+    t.true(allocated(world) <= 2 * SLAB_BYTES);
   });
 });
 

@@ -21,7 +21,7 @@ interface Given {
 function planned(settings: Partial<TopicSettings>, given: Given): number[] {
   const { times, now = 10_000, stable = 1_000, cleanedTo = 0 } = given;
   const all = { ...TOPIC_DEFAULTS, cleanup: 'compact', ...settings } as const;
-  const log = new PartitionLog(id(64), all, { crc32c, lease: () => null });
+  const log = new PartitionLog(id(64), all, { crc32c, allocate: () => null });
   log.cleanedTo = id(cleanedTo);
   log.segments = times.map((maxTimestamp, index) =>
     fromRecord({

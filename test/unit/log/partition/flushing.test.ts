@@ -11,11 +11,11 @@ import { MIB } from '../../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
 import { batchOf } from '../../../support/batches.ts';
 
-/** An allocator that counts the leased bytes. */
-function countedMemory(): { readonly lease: (length: number) => Memory; bytes: number } {
+/** An allocator that counts the allocated bytes. */
+function countedMemory(): { readonly allocate: (length: number) => Memory; bytes: number } {
   const counted = {
     bytes: 0,
-    lease(length: number): Memory {
+    allocate(length: number): Memory {
       const bytes = new Uint8Array(length);
       counted.bytes += length;
       const hold = (): Memory => ({ bytes, retain: hold, release: () => {} });
@@ -31,7 +31,7 @@ function countedMemory(): { readonly lease: (length: number) => Memory; bytes: n
 test('a steady stream of large batches is indexed and its memory released', (t) => {
   const memory = countedMemory();
   const settings = { ...TOPIC_DEFAULTS, segmentBytes: 64 * MIB };
-  const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, lease: memory.lease });
+  const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, allocate: memory.allocate });
   const flushing = new Flushing(log, null, new UnindexedBudget(0));
   const batch = batchOf([{ timestamp: 1, key: null, value: new Uint8Array(500_000), headers: [] }]);
   const append = (): void => {
@@ -56,7 +56,7 @@ test('a steady stream of large batches is indexed and its memory released', (t) 
 
 test('the manifest has no gap when a segment fails before its predecessor is fully indexed', (t) => {
   const settings = { ...TOPIC_DEFAULTS, segmentBytes: 1_000 };
-  const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, lease: countedMemory().lease });
+  const log = new PartitionLog(id<PartitionId>(100), settings, { crc32c, allocate: countedMemory().allocate });
   const flushing = new Flushing(log, null, new UnindexedBudget(0));
   const batch = batchOf([{ timestamp: 1, key: null, value: 'v'.repeat(400), headers: [] }]);
   const append = (): void => {

@@ -8,27 +8,27 @@ import { KIB, MIB } from '../../../../src/model/limits.ts';
 import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
 import { batch } from '../../../support/storage-world.ts';
 
-let leased = 0;
-function lease(length: number): Memory {
-  leased += length;
+let allocated = 0;
+function allocate(length: number): Memory {
+  allocated += length;
   const memory: Memory = {
     bytes: new Uint8Array(length),
     retain: () => memory,
     release: () => {
-      leased -= length;
+      allocated -= length;
     },
   };
   return memory;
 }
 
 test('chunks grow with use, but repeated truncation does not leave large, nearly empty ones', (t) => {
-  const log = new PartitionLog(id(64), { ...TOPIC_DEFAULTS, batchBytesMax: MIB }, { crc32c, lease });
+  const log = new PartitionLog(id(64), { ...TOPIC_DEFAULTS, batchBytesMax: MIB }, { crc32c, allocate });
   const small = batch(['small']);
   const large = batch(['x'.repeat(60 * KIB)]);
   while (log.logEndOffset < 200) log.append(large, 1_000);
   t.is(log.chunks.at(-1)?.memory.bytes.length, 2 * MIB);
   log.journaled(log.logEndOffset, true);
-  const before = leased;
+  const before = allocated;
   const rounds = 20;
   for (let round = 0; round < rounds; round++) {
     log.append(small, 1_000);
@@ -37,5 +37,5 @@ test('chunks grow with use, but repeated truncation does not leave large, nearly
     log.discardUnacknowledged();
   }
   t.is(Number(log.logEndOffset), 200 + rounds, 'acknowledged batches are kept');
-  t.true(leased - before <= rounds * 32 * KIB, `${(leased - before) / KIB} KiB for ${rounds} small batches`);
+  t.true(allocated - before <= rounds * 32 * KIB, `${(allocated - before) / KIB} KiB for ${rounds} small batches`);
 });

@@ -10,7 +10,7 @@ import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
 import { batchOf } from '../../../support/batches.ts';
 
 const P = 64;
-const lease = (length: number) => {
+const allocate = (length: number) => {
   const bytes = new Uint8Array(length);
   const hold = () => ({ bytes, retain: hold, release: () => {} });
   return hold();
@@ -31,7 +31,7 @@ function entryOf({ base, segment = 0, position, length, flags = 0 }: Lying): Ent
 }
 
 test('the tail block is read from disk after a direct batch that was journaled twice', (t) => {
-  const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, lease });
+  const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, allocate });
   const body = batchOf([{ timestamp: 1, key: null, value: 'small', headers: [] }]);
   const large = entryOf({ base: 0, position: 0, length: 66_636, flags: DIRECT_FLAG });
   const replay = new Replay(log);
@@ -50,7 +50,7 @@ test('the tail block is read from disk after a direct batch that was journaled t
 
 /** A log with one segment, which is sealed on disk and ends at `end`. */
 function sealedAt(end: number): PartitionLog {
-  const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, lease });
+  const log = new PartitionLog(id(P), TOPIC_DEFAULTS, { crc32c, allocate });
   const record = { base: id<Offset>(0), end: id<Offset>(end), bytes: 186, entries: 1, maxTimestamp: 1, openedAt: 1 };
   log.segments = [fromRecord({ ...record, sealed: true, generation: 0, tombstonesUntil: -1 })];
   log.logEndOffset = record.end;

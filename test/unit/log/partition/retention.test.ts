@@ -8,14 +8,14 @@ import { id } from '../../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
 import { batch } from '../../../support/storage-world.ts';
 
-function lease(length: number): Memory {
+function allocate(length: number): Memory {
   const memory: Memory = { bytes: new Uint8Array(length), retain: () => memory, release: () => {} };
   return memory;
 }
 
 test('the active segment is never deleted', (t) => {
   const settings = { ...TOPIC_DEFAULTS, engine: 'memory' as const, retentionMs: -1, retentionBytes: 0 };
-  const log = new PartitionLog(id(64), settings, { crc32c, lease });
+  const log = new PartitionLog(id(64), settings, { crc32c, allocate });
   for (let each = 0; each < 3; each++) t.true((log.append(batch([`${each}`]), 1_000) as { ok: boolean }).ok);
   log.advanceHighWatermark();
   t.deepEqual(retain(log, 2_000), []);
@@ -34,7 +34,7 @@ test('retention applies only if the cleanup policy includes delete', (t) => {
       const log = new PartitionLog(
         id(64),
         { ...TOPIC_DEFAULTS, engine: 'memory', ...kept, cleanup },
-        { crc32c, lease },
+        { crc32c, allocate },
       );
       log.append(batch(['old'], 1_000), 1_000);
       log.advanceHighWatermark();

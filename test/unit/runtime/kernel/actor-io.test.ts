@@ -47,8 +47,8 @@ test('a crashed actor restarts only after its I/O completes and its memory and f
   context.disk.open('a', { mode: 'write' }, () => ({ type: 'opened' }));
   world.disk.finishAll();
   world.clock.settle();
-  const lease = context.lease(10_000);
-  t.truthy(lease);
+  const arenaRef = context.allocate(10_000);
+  t.truthy(arenaRef);
   context.disk.write({} as DiskFile, [new Uint8Array(1)], 0, () => ({ type: 'written' }));
   context.disk.open('late', { mode: 'write' }, () => ({ type: 'opened late' }));
   tell('boom');
@@ -107,7 +107,7 @@ test('an incarnation that has ended cannot act any more', (t) => {
   const { context, tell } = acting();
   tell('boom');
   t.throws(() => context.send(address<Any>('actor/0'), { type: 'x' }), { message: /has ended/ });
-  t.throws(() => context.lease(10), { message: /has ended/ });
+  t.throws(() => context.allocate(10), { message: /has ended/ });
   t.throws(() => context.disk.sync({} as DiskFile, () => ({ type: 'x' })), { message: /has ended/ });
 });
 
@@ -207,8 +207,8 @@ test('a throwing socket handler crashes the actor, destroys the socket and relea
   const socket = world.network.connect();
   world.clock.settle();
   const context = connections[0] as Context;
-  const lease = context.lease(5_000);
-  context.network.write(socket, [lease?.bytes as Uint8Array], () => ({ type: 'written' }));
+  const arenaRef = context.allocate(5_000);
+  context.network.write(socket, [arenaRef?.bytes as Uint8Array], () => ({ type: 'written' }));
   socket.handlers?.data(new Uint8Array([66]));
   world.clock.settle();
   t.true(socket.closed);

@@ -51,13 +51,13 @@ function askingWorld() {
       world.clock.settle();
     },
     watched: (of = context) => [...(view(of)?.watches?.keys() ?? [])],
-    leases: () => view(context)?.resources.held.leases,
+    arenaRefs: () => view(context)?.resources.held.leases,
   };
 }
 
 function payload(context: Context) {
-  const lease = context.lease(4);
-  return { lease, bytes: lease?.bytes };
+  const arenaRef = context.allocate(4);
+  return { arenaRef, bytes: arenaRef?.bytes };
 }
 
 test('a reply completes its request once, unless it continues', (t) => {
@@ -90,8 +90,8 @@ test('messages that wait for a full mailbox are sent in order, except forgotten 
   t.deepEqual(arrived, ['a 1', 'a 2', 'a 3 has left', 'a 3', 'a 4']);
 });
 
-test('a deadline yields TIMED_OUT if the request was sent, or OVERLOADED and a released lease if not', (t) => {
-  const { world, context, ask, crash, settled, arrived, leases } = askingWorld();
+test('a deadline yields TIMED_OUT if the request was sent, or OVERLOADED and a released arena reference if not', (t) => {
+  const { world, context, ask, crash, settled, arrived, arenaRefs } = askingWorld();
   ask('a', 'sent', 2);
   ask('a', 'later', 300);
   context.send(at('b'), { type: 'crash', request: 0 });
@@ -100,9 +100,9 @@ test('a deadline yields TIMED_OUT if the request was sent, or OVERLOADED and a r
   context.send(at('b'), { type: 'filler', request: 0 });
   ask('b', 'held', 3, payload(context));
   world.clock.advance(1);
-  t.deepEqual([settled, leases()], [[], 1]);
+  t.deepEqual([settled, arenaRefs()], [[], 1]);
   world.clock.advance(2);
-  t.deepEqual([settled, leases()], [['sent: TIMED_OUT', 'held: OVERLOADED'], 0]);
+  t.deepEqual([settled, arenaRefs()], [['sent: TIMED_OUT', 'held: OVERLOADED'], 0]);
   world.clock.advance(296);
   t.is(settled.length, 2);
   t.deepEqual(arrived, ['a sent', 'a later', 'b filler']);
@@ -112,7 +112,7 @@ test('a deadline yields TIMED_OUT if the request was sent, or OVERLOADED and a r
 });
 
 test('a target that goes down fails its sent and held requests, and is watched again later', (t) => {
-  const { world, context, ask, crash, settled, downs, watched, leases } = askingWorld();
+  const { world, context, ask, crash, settled, downs, watched, arenaRefs } = askingWorld();
   ask('a', 'sent');
   ask('b', 'other');
   world.clock.settle();
@@ -121,7 +121,7 @@ test('a target that goes down fails its sent and held requests, and is watched a
   context.tell(at('a'), { type: 'told', request: 0, ...payload(context) } as Request);
   crash('a');
   t.deepEqual(settled, ['sent: UNAVAILABLE', 'queued: UNAVAILABLE', 'held: UNAVAILABLE']);
-  t.deepEqual([downs, watched(), leases()], [['target/a'], ['target/b'], 0]);
+  t.deepEqual([downs, watched(), arenaRefs()], [['target/a'], ['target/b'], 0]);
   ask('a', 'anew');
   t.true(watched().includes('target/a'));
 });
@@ -173,14 +173,14 @@ test('an alarm fires once unless it is forgotten, even by an alarm of the same t
   t.deepEqual(rung, [1, 3]);
 });
 
-test('a failed request is called back at once, and the lease of its late reply is released', (t) => {
-  const { world, context, ask, reply, settled, leases } = askingWorld();
+test('a failed request is called back at once, and the arena reference of its late reply is released', (t) => {
+  const { world, context, ask, reply, settled, arenaRefs } = askingWorld();
   const request = ask('a', 'poll');
   world.clock.settle();
   context.fail(request, fault('SHUTTING_DOWN', ''));
   t.deepEqual(settled, ['poll: SHUTTING_DOWN']);
   reply('poll', payload(context));
-  t.deepEqual([settled.length, leases()], [1, 0]);
+  t.deepEqual([settled.length, arenaRefs()], [1, 0]);
 });
 
 test('a late reply matches no request that follows a rest', (t) => {

@@ -1,6 +1,6 @@
 /** Calls between the actors of a shard: when they run at once, and that they keep order, ownership and supervision. */
 import test from 'ava';
-import type { Address, Context, Kind, Lease, Message } from '../../../../runtime/actor.ts';
+import type { Address, ArenaRef, Context, Kind, Message } from '../../../../runtime/actor.ts';
 import { address, kind, World } from '../../../support/runtime/kernel/kernel-world.ts';
 
 type Any = Message & { readonly run?: (context: Context, from: Address) => void; readonly needsTurn?: boolean };
@@ -86,14 +86,14 @@ test('a call to another shard is a message, and one to a full mailbox is refused
   t.is(one.call(two, { type: 'c' }), 'full');
 });
 
-test('a call that throws crashes only its receiver, which frees the lease', (t) => {
+test('a call that throws crashes only its receiver, which frees the arena reference', (t) => {
   const { world, one, two, settled } = start();
   let crashed = two;
   const run = ({ self }: Context): never => {
     crashed = self;
     throw new Error('planned');
   };
-  t.is(one.call(two, { type: 'a', lease: one.lease(8_192) as Lease, run }), 'sent');
+  t.is(one.call(two, { type: 'a', arenaRef: one.allocate(8_192) as ArenaRef, run }), 'sent');
   t.is(world.shards.shard(0).inspect().bytesLeased, 0);
   one.call(two, { type: 'b' });
   t.deepEqual(settled(), ['two/0 takes a', 'one/0 receives down', 'one/0 turn']);

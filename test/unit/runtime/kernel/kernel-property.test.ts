@@ -1,7 +1,7 @@
 /** Random sequences of sends, crashes, watches and shard kills must not duplicate messages or leak memory. */
 import test from 'ava';
 import fc from 'fast-check';
-import type { Context, Directive, Lease, Message } from '../../../../runtime/actor.ts';
+import type { ArenaRef, Context, Directive, Message } from '../../../../runtime/actor.ts';
 import type { DeadLettersView } from '../../../../runtime/dead-letters.ts';
 import { sized } from '../../../support/long.ts';
 import { address, isDown, kind, restart, World } from '../../../support/runtime/kernel/kernel-world.ts';
@@ -16,7 +16,7 @@ type Step =
 
 const SHARDS = 2;
 const VICTIMS = 4;
-/** The current slab for small leases stays allocated. */
+/** The current slab for small arena references stays allocated. */
 const OPEN_SLAB_BYTES = 65_536;
 
 const send = fc.record({
@@ -52,7 +52,7 @@ class Run {
       (message, context) => {
         this.handled += 1;
         if (message.type === 'boom') throw new Error('boom');
-        message.lease?.release();
+        message.arenaRef?.release();
         if (message.type === 'stop') context.stop();
       },
       {
@@ -107,10 +107,10 @@ class Run {
 
   #send(driver: Context, to: number, type: string, length: number): void {
     let message: Any = { type };
-    const lease: Lease | null = length > 0 ? driver.lease(length) : null;
-    if (lease !== null) message = { ...message, bytes: lease.bytes, lease };
+    const arenaRef: ArenaRef | null = length > 0 ? driver.allocate(length) : null;
+    if (arenaRef !== null) message = { ...message, bytes: arenaRef.bytes, arenaRef };
     if (driver.send(address<Any>(`victim/${to}`), message) === 'sent') this.sent += 1;
-    else lease?.release();
+    else arenaRef?.release();
   }
 
   #kill(): void {
@@ -130,7 +130,7 @@ for (const directive of ['restart', 'resume', 'stop'] as const) {
         for (const step of steps) run.step(step);
         run.world.clock.advance(5_000);
         t.is(run.handled + run.deadLetters, run.sent);
-        // A resumed actor keeps its leases until it stops.
+        // A resumed actor keeps its arena references until it stops.
         if (directive === 'resume') for (const shard of [0, 1]) run.world.shards.shard(shard).stop(0, () => {});
         run.world.clock.settle();
         for (const shard of [0, 1]) t.true(run.world.shards.shard(shard).inspect().bytesLeased <= OPEN_SLAB_BYTES);

@@ -1,6 +1,6 @@
 /** Messages, addresses, back-pressure and dead letters on one shard and between shards. */
 import test from 'ava';
-import type { Context, Kind, Lease, Message } from '../../../../runtime/actor.ts';
+import type { ArenaRef, Context, Kind, Message } from '../../../../runtime/actor.ts';
 import { address, kind, World } from '../../../support/runtime/kernel/kernel-world.ts';
 
 type Any = Message & Record<string, unknown>;
@@ -54,20 +54,20 @@ for (const [where, shards, key] of [
     t.is(context.send(echo, { type: 'hello' }), 'sent');
   });
 
-  test(`a lease passes to a receiver ${where}`, (t) => {
+  test(`an arena reference passes to a receiver ${where}`, (t) => {
     const seen: number[] = [];
     const { world, context } = drivenWorld(
       shards,
       kind((message) => {
         seen.push(message.bytes?.[0] as number);
-        message.lease?.release();
+        message.arenaRef?.release();
       }),
     );
     for (const length of [100, 10_000]) {
-      const lease = context.lease(length);
-      if (lease === null) return t.fail('the arena is full');
-      lease.bytes.fill(length & 0xff);
-      context.send(address<Any>(`echo/${key}`), { type: 'take', bytes: lease.bytes, lease });
+      const arenaRef = context.allocate(length);
+      if (arenaRef === null) return t.fail('the arena is full');
+      arenaRef.bytes.fill(length & 0xff);
+      context.send(address<Any>(`echo/${key}`), { type: 'take', bytes: arenaRef.bytes, arenaRef });
       t.is(
         world.shards
           .shard(0)
@@ -75,7 +75,7 @@ for (const [where, shards, key] of [
           .actors.find(({ name }) => name === 'driver/0')?.held.leases,
         0,
       );
-      if (shards > 1) t.throws(() => lease.release());
+      if (shards > 1) t.throws(() => arenaRef.release());
     }
     world.clock.settle();
     t.deepEqual(seen, [100, 10_000 & 0xff]);
@@ -137,13 +137,13 @@ test('messages from one sender to one receiver on another shard keep their order
   );
 });
 
-test('sending a released lease throws and leaves the link usable', (t) => {
+test('sending a released arena reference throws and leaves the link usable', (t) => {
   const { world, heard: received, context } = drivenWorld(2);
   for (const length of [100, 10_000]) {
-    const lease = context.lease(length);
-    if (lease === null) return t.fail('the arena is full');
-    lease.release();
-    const message = { type: 'stale', bytes: lease.bytes, lease };
+    const arenaRef = context.allocate(length);
+    if (arenaRef === null) return t.fail('the arena is full');
+    arenaRef.release();
+    const message = { type: 'stale', bytes: arenaRef.bytes, arenaRef };
     t.throws(() => context.send(address<Any>('echo/1'), message), { message: /released/ });
   }
   t.is(context.send(address<Any>('echo/1'), { type: 'hello' }), 'sent');
@@ -181,11 +181,12 @@ test('a large reply that waits for memory only delays replies to the same actor'
     { begins: 'start', keys: () => ['0', '2'], place: () => 0 },
     (context) => contexts.push(context),
   );
-  const leases: Lease[] = [];
+  const arenaRefs: ArenaRef[] = [];
   const teller = kind((message, context, from) => {
     if (message.type === 'fill')
-      for (let lease = context.lease(4_096); lease !== null; lease = context.lease(4_096)) leases.push(lease);
-    else if (message.type === 'free') for (const lease of leases.splice(0)) lease.release();
+      for (let arenaRef = context.allocate(4_096); arenaRef !== null; arenaRef = context.allocate(4_096))
+        arenaRefs.push(arenaRef);
+    else if (message.type === 'free') for (const arenaRef of arenaRefs.splice(0)) arenaRef.release();
     else context.reply(from, message.type === 'long' ? { ...message, text: 'x'.repeat(100_000) } : message);
   });
   const world = new World({ asker, teller }, { shards: 2 });
@@ -204,15 +205,16 @@ test('a large reply that waits for memory only delays replies to the same actor'
 
 test('a large request without memory is rejected and retried after a delay', (t) => {
   const { world, heard: received, context } = drivenWorld(2);
-  const leases: Lease[] = [];
-  for (let lease = context.lease(4_096); lease !== null; lease = context.lease(4_096)) leases.push(lease);
+  const arenaRefs: ArenaRef[] = [];
+  for (let arenaRef = context.allocate(4_096); arenaRef !== null; arenaRef = context.allocate(4_096))
+    arenaRefs.push(arenaRef);
   const echo = address<Any>('echo/1');
   const request = { type: 'long', text: 'x'.repeat(100_000) };
   t.is(context.send(echo, request), 'full');
   context.whenWritable(echo, { type: 'again' });
   world.clock.settle();
   t.deepEqual(received, []);
-  for (const lease of leases) lease.release();
+  for (const arenaRef of arenaRefs) arenaRef.release();
   world.clock.advance(10);
   t.deepEqual(received, [{ type: 'again' }]);
   t.is(context.send(echo, request), 'sent');
@@ -228,24 +230,24 @@ test('a timer fires after its delay unless cancelled', (t) => {
   t.deepEqual(received, [{ type: 'due' }]);
 });
 
-test('whenLeasable fires when another shard releases a lease', (t) => {
+test('whenAllocatable fires when another shard releases an arena reference', (t) => {
   const {
     world,
     heard: received,
     context,
   } = drivenWorld(
     2,
-    kind((message) => message.lease?.release()),
+    kind((message) => message.arenaRef?.release()),
   );
-  const lease = context.lease(1 << 20);
-  if (lease === null) return t.fail('the arena is full');
-  t.is(context.lease(8_192), null);
-  context.whenLeasable({ type: 'room' });
-  context.send(address<Any>('echo/1'), { type: 'take', bytes: lease.bytes, lease });
+  const arenaRef = context.allocate(1 << 20);
+  if (arenaRef === null) return t.fail('the arena is full');
+  t.is(context.allocate(8_192), null);
+  context.whenAllocatable({ type: 'room' });
+  context.send(address<Any>('echo/1'), { type: 'take', bytes: arenaRef.bytes, arenaRef });
   t.deepEqual(received, []);
   world.clock.settle();
   t.deepEqual(received, [{ type: 'room' }]);
-  t.not(context.lease(8_192), null);
+  t.not(context.allocate(8_192), null);
   return undefined;
 });
 

@@ -1,6 +1,6 @@
 /** Death watch, on the same shard and across shards, and the death of a shard. */
 import test from 'ava';
-import type { Context, Down, Lease, Message } from '../../../../runtime/actor.ts';
+import type { ArenaRef, Context, Down, Message } from '../../../../runtime/actor.ts';
 import { Pipe } from '../../../../runtime/transport/pipe.ts';
 import { address, isDown, kind, World } from '../../../support/runtime/kernel/kernel-world.ts';
 
@@ -23,7 +23,7 @@ function watching(shards: number) {
     if (message.type === 'stop') context.stop();
     if (message.type === 'move') context.stop('moved');
     if (message.type === 'hold') return;
-    message.lease?.release();
+    message.arenaRef?.release();
     context.reply(from, { type: `${message.type} done` });
   });
   const world = new World({ watcher, target }, { shards });
@@ -233,7 +233,7 @@ test('messages from a dead shard keep their order despite a full mailbox', (t) =
   t.deepEqual(seen, numbers);
 });
 
-test('leases in both directions are reclaimed when a shard dies', (t) => {
+test('arena references in both directions are reclaimed when a shard dies', (t) => {
   const held: Message[] = [];
   const contexts = new Map<number, Context>();
   const keeper = kind(
@@ -244,8 +244,8 @@ test('leases in both directions are reclaimed when a shard dies', (t) => {
   const world = new World({ keeper }, { shards: 2 });
   const give = (from: number, to: number): void => {
     const context = contexts.get(from) as Context;
-    const lease = context.lease(50_000) as Lease;
-    context.send(address<Any>(`keeper/${to}`), { type: 'keep', bytes: lease.bytes, lease });
+    const arenaRef = context.allocate(50_000) as ArenaRef;
+    context.send(address<Any>(`keeper/${to}`), { type: 'keep', bytes: arenaRef.bytes, arenaRef });
     world.clock.settle();
   };
   give(0, 1);

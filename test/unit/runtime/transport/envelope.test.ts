@@ -1,4 +1,4 @@
-/** Message serialization: round trips and the transfer of leases. */
+/** Message serialization: round trips and the transfer of arena references. */
 import test from 'ava';
 import fc from 'fast-check';
 import type { Address, Message } from '../../../../runtime/actor.ts';
@@ -35,7 +35,7 @@ function carry(from: ArenaMap, to: ArenaMap, message: Message, kind = 0): Return
 test('fields and addresses round-trip', (t) => {
   const { here, there } = world();
   const fields = fc.dictionary(
-    fc.string().filter((key) => !['type', 'bytes', 'lease', '__proto__'].includes(key)),
+    fc.string().filter((key) => !['type', 'bytes', 'arenaRef', '__proto__'].includes(key)),
     fc.oneof(
       fc.string(),
       fc.maxSafeInteger(),
@@ -55,26 +55,26 @@ test('fields and addresses round-trip', (t) => {
   );
 });
 
-test('bytes without a lease travel inside the record', (t) => {
+test('bytes without an arena reference travel inside the record', (t) => {
   const { here, there } = world();
   const bytes = Uint8Array.from({ length: 10_000 }, (_, index) => index);
   const got = carry(here, there, { type: 'append', bytes });
   t.deepEqual(got.message?.bytes, bytes);
-  t.is(got.message?.lease, undefined);
+  t.is(got.message?.arenaRef, undefined);
 });
 
-test('leased bytes pass to the receiver without a copy', (t) => {
+test('allocated bytes pass to the receiver without a copy', (t) => {
   const { arena, here, there } = world();
-  const lease = arena.lease(100_000);
-  if (lease === null) return t.fail();
-  lease.bytes.fill(9);
-  const got = carry(here, there, { type: 'append', bytes: lease.bytes.subarray(10, 90_010), lease });
+  const arenaRef = arena.allocate(100_000);
+  if (arenaRef === null) return t.fail();
+  arenaRef.bytes.fill(9);
+  const got = carry(here, there, { type: 'append', bytes: arenaRef.bytes.subarray(10, 90_010), arenaRef });
   t.is(got.message?.bytes?.length, 90_000);
-  t.is(got.message?.bytes?.buffer, lease.bytes.buffer, 'the same memory');
-  t.throws(() => lease.release(), { message: /twice/ }, 'the sender has nothing left');
-  got.message?.lease?.release();
+  t.is(got.message?.bytes?.buffer, arenaRef.bytes.buffer, 'the same memory');
+  t.throws(() => arenaRef.release(), { message: /twice/ }, 'the sender has nothing left');
+  got.message?.arenaRef?.release();
   arena.collect();
-  t.is(arena.bytesLeased, 0);
+  t.is(arena.bytesAllocated, 0);
 });
 
 test('large fields go through the arena without leaking, with or without a body', (t) => {
@@ -82,20 +82,20 @@ test('large fields go through the arena without leaking, with or without a body'
   const list = Array.from({ length: 20_000 }, (_, index) => `place ${index}`);
   const alone = carry(here, there, { type: 'answer', list } as Message);
   t.deepEqual(alone.message, { type: 'answer', list } as Message);
-  const lease = arena.lease(100_000);
-  if (lease === null) return t.fail();
-  lease.bytes.fill(5);
-  const both = carry(here, there, { type: 'answer', list, bytes: lease.bytes, lease } as Message);
+  const arenaRef = arena.allocate(100_000);
+  if (arenaRef === null) return t.fail();
+  arenaRef.bytes.fill(5);
+  const both = carry(here, there, { type: 'answer', list, bytes: arenaRef.bytes, arenaRef } as Message);
   t.deepEqual((both.message as { list?: unknown }).list, list);
   t.is(both.message?.bytes?.length, 100_000);
-  both.message?.lease?.release();
+  both.message?.arenaRef?.release();
   arena.collect();
-  t.is(arena.bytesLeased, 0);
+  t.is(arena.bytesAllocated, 0);
 });
 
 test('large fields are rejected without leaking when the arena is full', (t) => {
   const { arena, here } = world();
-  const all = arena.lease(MIB);
+  const all = arena.allocate(MIB);
   const writer = new EnvelopeWriter(here, 1);
   const list = Array.from({ length: 20_000 }, (_, index) => `place ${index}`);
   t.is(writer.prepare(0, target, sender, { type: 'answer', list } as Message), -1);
@@ -103,7 +103,7 @@ test('large fields are rejected without leaking when the arena is full', (t) => 
   t.true(writer.prepare(0, target, sender, { type: 'answer', list } as Message) > 0);
   // Skip `write`, as the link does when the ring is full.
   writer.prepare(0, target, sender, { type: 'short' });
-  t.is(arena.bytesLeased, 0);
+  t.is(arena.bytesAllocated, 0);
 });
 
 test('the encoder frees its buffer after a large value', (t) => {
@@ -148,7 +148,7 @@ function carryPayloads(from: ArenaMap, to: ArenaMap, payloads: readonly Uint8Arr
   });
 }
 
-test('the messages of a fan-out share one lease and one copy of their payload', (t) => {
+test('the messages of a fan-out share one arena reference and one copy of their payload', (t) => {
   const { arena, here, there } = world();
   // The arena has no room for four copies.
   const [first, second] = [1, 2].map((byte) => new Uint8Array(300_000).fill(byte)) as [Uint8Array, Uint8Array];
@@ -161,12 +161,12 @@ test('the messages of a fan-out share one lease and one copy of their payload', 
   t.is(new Set(got.map(({ buffer }) => buffer)).size, 2);
   t.false(got[0]?.buffer instanceof SharedArrayBuffer);
   arena.collect();
-  t.is(arena.bytesLeased, 0);
+  t.is(arena.bytesAllocated, 0);
 });
 
 test('a payload travels inside the record while the arena is full', (t) => {
   const { arena, here, there } = world();
-  while (arena.lease(4_096) !== null);
+  while (arena.allocate(4_096) !== null);
   const payload = new Uint8Array(20_000).fill(7);
   t.deepEqual(carryPayloads(here, there, [payload]), [payload]);
 });

@@ -71,7 +71,7 @@ test('keys cross a ring once', (t) => {
 });
 
 test("only the message's own body is left out", (t) => {
-  const part = { bytes: Uint8Array.of(1), lease: 2 };
+  const part = { bytes: Uint8Array.of(1), arenaRef: 2 };
   t.deepEqual(new Ring().carry({ ...part, part }, true), { part });
 });
 
