@@ -1,5 +1,5 @@
 /**
- * Finds out whether the disk works by writing one block durably, again and again. That also covers an expired lease on
+ * Finds out whether the disk works by writing one block durably, again and again. That also covers an expired lock on
  * the data folder and a blocked thread pool. Time is counted in ticks, so that a paused process does not blame its disk.
  */
 

@@ -8,9 +8,9 @@ import { dirname, join, resolve } from 'node:path';
 import * as zlib from 'node:zlib';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
 import type { Clock, Random } from '../ports.ts';
-import type { LockHolder } from './directory-lease.ts';
 import { isFull, isVolumeFailure } from './disk-error.ts';
 import { type FolderLock, isLockName, takeLock } from './lock.ts';
+import type { LockHolder } from './timed-lock.ts';
 import type { WriteFence } from './write-fence.ts';
 
 /** Node has it since 20.15. The package is only the fallback, because loading it slows the start. */
@@ -39,7 +39,7 @@ export interface DataFolder {
   readonly fresh: boolean;
   /** A 31-bit number that increases each time the directory is opened, even if the clock was set back. */
   readonly opening: number;
-  /** Resolves if this process loses its lease on the directory. The node must then stop. */
+  /** Resolves if this process loses its lock on the directory. The node must then stop. */
   readonly lost: Promise<Error>;
   release(): Promise<void>;
 }
@@ -98,7 +98,7 @@ const FILE_MODE = 0o640;
 
 /**
  * Opens and locks the data folder, creating it if necessary.
- * @param fence permits writes for as long as this process holds the directory's lease.
+ * @param fence permits writes for as long as this process holds the directory's timed lock.
  * @throws FolderError if the directory is in use, belongs to another node, or is not readable and writable.
  */
 export async function openFolder(

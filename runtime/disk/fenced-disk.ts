@@ -1,7 +1,7 @@
 /**
- * A disk that only modifies the data folder while this process holds its lease. Changes wait while the lease is
- * expired and fail with EIO once it is revoked. Writes and syncs are checked again on completion, so that data which a
- * new owner may not have seen is never reported as stored.
+ * A disk that only modifies the data folder while this process holds its timed lock. Changes wait while the timed lock
+ * is expired and fail with EIO once it is revoked. Writes and syncs are checked again on completion, so that data which
+ * a new owner may not have seen is never reported as stored.
  */
 import type { Disk, DiskEntry, DiskError, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../ports.ts';
 import { Replacements } from './atomic-replace.ts';
@@ -11,7 +11,7 @@ import type { WriteFence } from './write-fence.ts';
 
 const POLL_INTERVAL_MS = 10;
 const EXPECTED_ERRORS: readonly DiskError['code'][] = ['ENOSPC', 'ENOENT', 'EEXIST'];
-const LEASE_LOST = diskError('EIO', 'this process no longer holds the lease on the data folder');
+const LOCK_LOST = diskError('EIO', 'this process no longer holds the lease on the data folder');
 
 export class FencedDisk implements Disk {
   readonly #disk: Disk;
@@ -37,7 +37,7 @@ export class FencedDisk implements Disk {
       );
   }
 
-  /** Works without the lease, but must not overtake a paused write. */
+  /** Works without the timed lock, but must not overtake a paused write. */
   close(file: DiskFile, done: Done): void {
     const close = (): void =>
       this.#disk.close(file, (error) => {
@@ -112,7 +112,7 @@ export class FencedDisk implements Disk {
     };
   }
 
-  /** Calls `run` as soon as the lease is valid, or `fail` (asynchronously) if it is revoked. */
+  /** Calls `run` as soon as the timed lock is valid, or `fail` (asynchronously) if it is revoked. */
   #guard(fail: Done, run: () => void): void {
     if (this.#paused.length === 0 && this.#fence.state === 'valid') run();
     else if (this.#paused.push({ run, fail }) === 1) setTimeout(this.#resume, POLL_INTERVAL_MS);
@@ -126,7 +126,7 @@ export class FencedDisk implements Disk {
         return;
       }
       if (state === 'valid') next.run();
-      else next.fail(LEASE_LOST);
+      else next.fail(LOCK_LOST);
       // Removed last, so that calls made by the callback join this loop instead of starting another timer.
       this.#paused.shift();
     }

@@ -1,10 +1,10 @@
 /**
  * The data folder lock. The holder listens on a Unix socket in the directory and identifies itself to any process
  * that connects. The OS closes the socket when the holder dies, so a restart is immediate. A socket cannot be reached
- * through another mount or host; the lease in directory-lease.ts covers those cases.
+ * through another mount or host; the timed lock in timed-lock.ts covers those cases.
  *
  * Locks are numbered `lock.1`, `lock.2`, … and the highest is current. If its holder is dead, a contender creates a
- * lease and hard-links its listening socket to the next number, which only one contender can do. It holds the lock
+ * timed lock and hard-links its listening socket to the next number, which only one contender can do. It holds the lock
  * unless a higher number has appeared. The highest lock file is never removed, so numbers are never reused.
  */
 import { createHash } from 'node:crypto';
@@ -12,11 +12,11 @@ import * as fs from 'node:fs';
 import { connect, createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { DirectoryLease, isLeaseName, type LockHolder, remoteHolder } from './directory-lease.ts';
+import { isTimedLockName, type LockHolder, remoteHolder, TimedLock } from './timed-lock.ts';
 import { deadlineAfter, WriteFence } from './write-fence.ts';
 
 export interface FolderLock {
-  /** Resolves if the lease is revoked while the lock is held. */
+  /** Resolves if the timed lock is revoked while the lock is held. */
   readonly lost: Promise<void>;
   release(): Promise<void>;
 }
@@ -61,7 +61,7 @@ async function takeSocket(folder: string, self: LockHolder, token: string, fence
   const starter = `starting.${token}`;
   try {
     await withSocketPath(folder, starter, (path) => listen(server, path));
-    const result = await acquire(folder, starter, () => new DirectoryLease(folder, self, token, fence));
+    const result = await acquire(folder, starter, () => new TimedLock(folder, self, token, fence));
     if ('heldBy' in result) {
       await close(server);
       return result;
@@ -80,28 +80,28 @@ async function takeSocket(folder: string, self: LockHolder, token: string, fence
   }
 }
 
-/** Links `starter` to the next lock number, retrying lost races. Returns the new lease or the current holder. */
+/** Links `starter` to the next lock number, retrying lost races. Returns the new timed lock or the current holder. */
 async function acquire(
   folder: string,
   starter: string,
-  createLease: () => DirectoryLease,
-): Promise<DirectoryLease | { readonly heldBy: LockHolder | null }> {
+  createTimedLock: () => TimedLock,
+): Promise<TimedLock | { readonly heldBy: LockHolder | null }> {
   for (;;) {
     const highest = highestLock(folder);
     const heldBy = await findHolder(folder, highest);
     if (heldBy !== 'dead') return { heldBy };
-    const lease = createLease();
+    const timedLock = createTimedLock();
     try {
       if (claimNumber(folder, starter, highest + 1)) {
-        await lease.activate();
+        await timedLock.activate();
         await removeStaleSockets(folder, highest + 1);
-        return lease;
+        return timedLock;
       }
     } catch (error) {
-      lease.release();
+      timedLock.release();
       throw error;
     }
-    lease.release();
+    timedLock.release();
   }
 }
 
@@ -151,7 +151,7 @@ function tryLink(from: string, to: string): boolean {
 
 /** True for the files that locking creates in the data folder. */
 export function isLockName(name: string): boolean {
-  return LOCK_NAME.test(name) || STARTER_NAME.test(name) || isLeaseName(name);
+  return LOCK_NAME.test(name) || STARTER_NAME.test(name) || isTimedLockName(name);
 }
 
 const fitsSocket = (path: string): boolean => Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;

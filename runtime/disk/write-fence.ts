@@ -1,7 +1,7 @@
 /**
  * Tells all threads whether this process may write to its data folder. The main thread extends a deadline in shared
- * memory at each lease renewal. Shards compare it with the time themselves, so they stop even if the main thread hangs.
- * In the other direction, the threads report failed writes, so that the main thread tests the volume.
+ * memory at each renewal of the lock. Shards compare it with the time themselves, so they stop even if the main thread
+ * hangs. In the other direction, the threads report failed writes, so that the main thread tests the volume.
  */
 
 /** In ms on both clocks: the wall clock can be set back, and the monotonic one stops while the machine is suspended. */

@@ -15,7 +15,7 @@ import { NodeRandom } from './random.ts';
 export interface PortSettings {
   /** The data folder, which must exist. */
   readonly folder: string;
-  /** The memory of the directory's `WriteFence`. Without it, writes do not depend on a lease. */
+  /** The memory of the directory's `WriteFence`. Without it, writes do not depend on a timed lock. */
   readonly fence?: SharedArrayBuffer;
   /** The memory of the node's `BrokerTime`. */
   readonly time?: SharedArrayBuffer;

@@ -2,7 +2,7 @@
  * Tells whether the data folder's volumes still take writes. After a fatal error, a file system refuses every write until it
  * is mounted again, which a node cannot do and which its open files even prevent. So the node has to say so, and exit.
  *
- * The lease is renewed twice a second, also on an idle node. When that or a shard's write fails, the watch writes a test
+ * The timed lock is renewed twice a second, also on an idle node. When that or a shard's write fails, the watch writes a test
  * file, past the fence. It repeats that until the write succeeds. A slow write or a full disk is never a failure.
  */
 import { statSync } from 'node:fs';
@@ -18,10 +18,10 @@ import { JOURNAL_FOLDER, PARTITIONS_FOLDER } from '../core/log/format/paths.ts';
 const TICK_MS = 500;
 /** The volume has failed for good after this many failed tests in a row, which take 30 s. */
 const FAILED_TESTS = 60;
-/** The node is not ready once its writes have waited for the lease for this long. */
+/** The node is not ready once its writes have waited for the timed lock for this long. */
 const STALLED_TICKS = 20;
-/** Interval of the tests where no lease is renewed. */
-const UNLEASED_TICKS = 10;
+/** Interval of the tests where no timed lock is renewed. */
+const UNRENEWED_TICKS = 10;
 const SUBFOLDERS = [JOURNAL_FOLDER, PARTITIONS_FOLDER];
 /** These make the node unready, but do not end it, because a new mount would not help. */
 const DENIALS: readonly unknown[] = ['EACCES', 'EPERM'];
@@ -41,8 +41,8 @@ export class VolumeWatch {
   readonly #logger: Logger;
   readonly #write: (folder: string) => Promise<void>;
   readonly #timer: NodeJS.Timeout;
-  /** The folders whose failure no renewal of the lease would reveal. */
-  readonly #unleased: readonly string[];
+  /** The folders whose failure no renewal of the timed lock would reveal. */
+  readonly #unrenewed: readonly string[];
   #onFailed: (error: FolderError) => void = () => {};
   #failure: { readonly folder: string; readonly error: Error } | null = null;
   #failedTests = 0;
@@ -60,7 +60,7 @@ export class VolumeWatch {
     this.#fence = fence;
     this.#logger = logger;
     this.#write = test;
-    this.#unleased = [...(process.platform === 'win32' ? [folder] : []), ...otherVolumes(folder)];
+    this.#unrenewed = [...(process.platform === 'win32' ? [folder] : []), ...otherVolumes(folder)];
     this.failed = new Promise((resolve) => {
       this.#onFailed = resolve;
     });
@@ -91,11 +91,11 @@ export class VolumeWatch {
         { folder: this.#folder },
         'failed to renew the lease on the data folder; writes wait for the disk',
       );
-    const isDue = ++this.#ticks % UNLEASED_TICKS === 0;
+    const isDue = ++this.#ticks % UNRENEWED_TICKS === 0;
     if (this.#isTesting || state === 'revoked') return;
     if (this.#fence.takeFailure() || this.#failure !== null)
       void this.#test([this.#folder, ...SUBFOLDERS.map((name) => join(this.#folder, name))]);
-    else if (isDue) void this.#test(this.#unleased);
+    else if (isDue) void this.#test(this.#unrenewed);
   }
 
   async #test(folders: readonly string[]): Promise<void> {

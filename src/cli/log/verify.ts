@@ -116,7 +116,7 @@ function partitionsOf(files: readonly FoundFile[], journaled: readonly Partition
 /** Reports files that belong to neither the journal nor a partition. */
 function reportUnknownFiles({ files, report }: Verification): void {
   for (const { path } of files) {
-    // A running or killed node has a lease file, which holds no data.
+    // A running or killed node has the file of a timed lock, which holds no data.
     if (/^(lease\.[0-9a-f]+|audit\.log(\.\d)?|remote\.owner|write-test|(state-size|clock)\.json)$/.test(path)) continue;
     if ([IDENTITY_FILE, OPENING_FILE, ...CLUSTER_FILES].includes(path)) continue;
     if (/^(journal|pack-directories|reserves|set-aside|partitions\/\d+)\//.test(path)) continue;

@@ -471,7 +471,7 @@ const WALL_CLOCK_READERS = {
   'runtime/platform/broker-now.ts': "the source of the broker's time",
   'runtime/platform/clock.ts': 'the port',
   'runtime/platform/logger.ts': "log lines are compared with the machine's other logs",
-  'runtime/disk/directory-lease.ts': 'only a change of the file time matters',
+  'runtime/disk/timed-lock.ts': 'only a change of the file time matters',
   'runtime/disk/write-fence.ts': 'it notices that the machine has slept',
   'runtime/net/certificates.ts': "TLS judges certificates by the machine's clock",
   'src/services/admin/metrics.ts': "Prometheus compares the process's start with the machine's other metrics",

@@ -1,4 +1,4 @@
-/** The data directory lease: excludes nodes on other mounts and hosts, and stops the writes of an owner that loses it. */
+/** The data directory's timed lock: excludes nodes on other mounts and hosts, and stops the writes of an owner that loses it. */
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -8,10 +8,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import test from 'ava';
 import { openFolder } from '../../../../runtime/disk/data-directory.ts';
-import { isLeaseName } from '../../../../runtime/disk/directory-lease.ts';
 import { NodeDisk } from '../../../../runtime/disk/disk.ts';
 import { FencedDisk } from '../../../../runtime/disk/fenced-disk.ts';
 import { lockHolder } from '../../../../runtime/disk/lock.ts';
+import { isTimedLockName } from '../../../../runtime/disk/timed-lock.ts';
 import { deadlineAfter, WriteFence } from '../../../../runtime/disk/write-fence.ts';
 import { NodeClock } from '../../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../../runtime/platform/random.ts';
@@ -25,7 +25,7 @@ const OTHER_HOST = { host: 'other-host', mount: 'other-mount', pidNamespace: nul
 
 const open = (folder: string, fence?: WriteFence) =>
   openFolder(folder, { nodeId: 1 }, { clock: new NodeClock(), random: new NodeRandom() }, fence);
-const leasePath = (folder: string): string => join(folder, readdirSync(folder).find(isLeaseName) as string);
+const timedLockPath = (folder: string): string => join(folder, readdirSync(folder).find(isTimedLockName) as string);
 const codeOf = (call: (done: Done) => void): Promise<string> =>
   new Promise((resolve) => call((error) => resolve(error?.code ?? 'ok')));
 
@@ -35,11 +35,11 @@ function temporary(t: ExecutionContext): string {
   return folder;
 }
 
-/** Makes the owner look as it does through another mount: its socket is unreachable and its lease has these fields. */
+/** Makes the owner look as it does through another mount: its socket is unreachable and its timed lock has these fields. */
 function disguiseOwner(folder: string, fields: object): void {
   rmSync(join(folder, 'lock.1'));
   writeFileSync(join(folder, 'lock.1'), '');
-  const path = leasePath(folder);
+  const path = timedLockPath(folder);
   writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, 'utf8')), ...fields }));
 }
 
@@ -54,7 +54,7 @@ async function fencedFile(t: ExecutionContext) {
   return { folder, fence, disk, file, contents: () => readFileSync(join(folder, 'a'), 'utf8') };
 }
 
-test('a second node is rejected while an owner on another host renews its lease', async (t) => {
+test('a second node is rejected while an owner on another host renews its timed lock', async (t) => {
   const folder = temporary(t);
   const owner = await open(folder);
   disguiseOwner(folder, OTHER_HOST);
@@ -63,21 +63,21 @@ test('a second node is rejected while an owner on another host renews its lease'
   t.like(await lockHolder(folder), { pid: process.pid, host: 'other-host' });
   t.deepEqual(readdirSync(folder), before);
   await owner.release();
-  t.false(readdirSync(folder).some(isLeaseName));
+  t.false(readdirSync(folder).some(isTimedLockName));
 });
 
-test('a corrupt lease excludes others while it is renewed', async (t) => {
+test('a corrupt timed lock excludes others while it is renewed', async (t) => {
   const folder = temporary(t);
   const owner = await open(folder);
   disguiseOwner(folder, OTHER_HOST);
   for (const text of ['', 'null', '{"pid":-1}']) {
-    writeFileSync(leasePath(folder), text);
+    writeFileSync(timedLockPath(folder), text);
     await t.throwsAsync(open(folder), { code: 'LOCKED', message: /unidentified/ });
   }
   await owner.release();
 });
 
-test('exactly one of several contenders takes over an abandoned lease', async (t) => {
+test('exactly one of several contenders takes over an abandoned timed lock', async (t) => {
   const folder = temporary(t);
   writeFileSync(join(folder, 'lock.1'), '');
   writeFileSync(join(folder, 'lease.aa'), JSON.stringify({ pid: 7, startedAt: '', ...OTHER_HOST }));
@@ -88,37 +88,37 @@ test('exactly one of several contenders takes over an abandoned lease', async (t
   await winners[0]?.value.release();
 });
 
-needs('linux')('the lease of an owner that is known to be dead is not waited for', async (t) => {
+needs('linux')('the timed lock of an owner that is known to be dead is not waited for', async (t) => {
   const exited = spawnSync('true').pid;
   for (const fields of [{}, { mount: 'other-mount', pid: exited }]) {
     const folder = temporary(t);
     const owner = await open(folder);
     disguiseOwner(folder, fields);
-    // The lease is still being renewed, so watching it would report a holder.
+    // The timed lock is still being renewed, so watching it would report a holder.
     t.is(await lockHolder(folder), 'dead');
     await owner.release();
   }
 });
 
-test('losing the lease revokes the write fence', async (t) => {
+test('losing the timed lock revokes the write fence', async (t) => {
   const folder = temporary(t);
   const fence = new WriteFence();
   const owner = await open(folder, fence);
-  rmSync(leasePath(folder));
+  rmSync(timedLockPath(folder));
   await until(() => fence.state === 'revoked');
   t.regex((await owner.lost).message, /lost the lease/);
   await owner.release();
 });
 
-test('a node that loses its lease stops with an error', async (t) => {
+test('a node that loses its timed lock stops with an error', async (t) => {
   const folder = temporary(t);
   const node = await startNode({ engine: 'memory', data: folder, 'log.level': 'error' });
-  rmSync(leasePath(folder));
+  rmSync(timedLockPath(folder));
   t.regex((await node.ended)?.message ?? '', /lost the lease/);
 });
 
 for (const clock of ['wall', 'monotonic']) {
-  test(`writes pause when the lease expires by the ${clock} clock, and resume after a renewal`, async (t) => {
+  test(`writes pause when the timed lock expires by the ${clock} clock, and resume after a renewal`, async (t) => {
     const { fence, disk, file, contents } = await fencedFile(t);
     fence.extend({ ...FOREVER, [clock]: 0 });
     const written = codeOf((done) => disk.write(file, [Buffer.from('x')], 0, done));

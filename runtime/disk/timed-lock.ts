@@ -1,6 +1,7 @@
 /**
- * The part of the data folder lock that works across mounts and hosts. The owner creates `lease.<token>` and keeps
- * changing its modification time. A contender that sees the time change backs off. Otherwise it deletes the file, which
+ * The part of the data folder lock that works across mounts and hosts, and expires unless it is renewed. The owner
+ * creates `lease.<token>`, a name that earlier releases and the error messages share, and keeps changing its
+ * modification time. A contender that sees the time change backs off. Otherwise it deletes the file, which
  * makes the owner's next renewal fail, and waits until the owner's last renewal has expired.
  *
  * Only durations are compared, so the hosts' clocks need not agree. Renewing needs no free disk space.
@@ -24,8 +25,8 @@ export interface LockHolder {
   readonly host?: string;
 }
 
-/** The contents of a lease file. */
-interface LeaseRecord extends Required<LockHolder> {
+/** The contents of a timed lock's file. */
+interface TimedLockRecord extends Required<LockHolder> {
   /** Processes with the same value can reach each other's lock sockets. */
   readonly mount: string;
   /** Processes with the same non-null value see the same process ids. */
@@ -35,19 +36,19 @@ interface LeaseRecord extends Required<LockHolder> {
 const RENEW_INTERVAL_MS = 500;
 /** The owner may write for this long after the start of a successful renewal. */
 const VALID_MS = 3_000;
-/** A lease that is not renewed for this long may be revoked. Allows for attribute caches and coarse timestamps. */
+/** A timed lock that is not renewed for this long may be revoked. Allows for attribute caches and coarse timestamps. */
 const ABANDONED_AFTER_MS = 5_000;
-/** Wait after revoking a lease: its validity, plus time for writes that were already submitted. */
+/** Wait after revoking a timed lock: its validity, plus time for writes that were already submitted. */
 const REVOCATION_WAIT_MS = VALID_MS + 2_000;
 const POLL_INTERVAL_MS = 100;
 const RECORD_BYTES_MAX = 4_096;
 /** Linux statfs types that only one kernel can mount at a time: ext2/3/4, XFS, Btrfs, ZFS, F2FS and tmpfs. */
 const LOCAL_FILE_SYSTEMS = new Set([0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0xf2f52010, 0x01021994]);
 
-export const isLeaseName = (name: string): boolean => /^lease\.[0-9a-f]+$/.test(name);
+export const isTimedLockName = (name: string): boolean => /^lease\.[0-9a-f]+$/.test(name);
 
-export class DirectoryLease {
-  /** Resolves if the lease file disappears. The fence has been revoked by then. */
+export class TimedLock {
+  /** Resolves if the timed lock's file disappears. The fence has been revoked by then. */
   readonly lost: Promise<void>;
   readonly #folder: string;
   readonly #name: string;
@@ -56,7 +57,7 @@ export class DirectoryLease {
   #timer: NodeJS.Timeout | undefined;
   #released = false;
 
-  /** Creates the lease file. It must exist before the lock is taken, so that a lock is never seen without it. */
+  /** Creates the timed lock's file. It must exist before the lock is taken, so that a lock is never seen without it. */
   constructor(folder: string, self: LockHolder, token: string, fence: WriteFence) {
     this.#folder = folder;
     this.#name = `lease.${token}`;
@@ -64,19 +65,19 @@ export class DirectoryLease {
     this.lost = new Promise((resolve) => {
       this.#onLost = resolve;
     });
-    const record: LeaseRecord = { ...self, host: hostname(), mount: mountId(folder), pidNamespace: pidNamespace() };
+    const record: TimedLockRecord = { ...self, host: hostname(), mount: mountId(folder), pidNamespace: pidNamespace() };
     try {
       fs.writeFileSync(this.#path, JSON.stringify(record), { flag: 'wx', mode: 0o640 });
     } catch (error) {
-      // A node must start on a full disk. An empty lease still excludes others, but always has to time out.
+      // A node must start on a full disk. An empty timed lock still excludes others, but always has to time out.
       if (fromErrno(error as Error).code !== 'ENOSPC' || !fs.existsSync(this.#path)) throw error;
     }
   }
 
-  /** Called after winning the lock. Revokes all other leases and resolves when their owners can no longer write. */
+  /** Called after winning the lock. Revokes all other timed locks and resolves when their owners can no longer write. */
   async activate(): Promise<void> {
-    const others = leaseNames(this.#folder).filter((name) => name !== this.#name);
-    const mustWait = remoteLeases(this.#folder, others).length > 0;
+    const others = timedLockNames(this.#folder).filter((name) => name !== this.#name);
+    const mustWait = remoteTimedLocks(this.#folder, others).length > 0;
     // Throws if this process was overtaken, or if the file system cannot set times.
     this.#renewNow();
     for (const name of others) fs.rmSync(join(this.#folder, name), { force: true });
@@ -92,7 +93,7 @@ export class DirectoryLease {
     try {
       fs.unlinkSync(this.#path);
     } catch {
-      // The lease was revoked or the volume is unavailable. A leftover file expires by itself.
+      // The timed lock was revoked or the volume is unavailable. A leftover file expires by itself.
       return;
     }
   }
@@ -129,39 +130,39 @@ export class DirectoryLease {
 }
 
 /**
- * Looks for an owner on another mount or host, watching its lease for up to {@link ABANDONED_AFTER_MS}.
- * @returns `dead` if no such lease is being renewed, or null if its owner cannot be identified.
+ * Looks for an owner on another mount or host, watching its timed lock for up to {@link ABANDONED_AFTER_MS}.
+ * @returns `dead` if no such timed lock is being renewed, or null if its owner cannot be identified.
  */
 export async function remoteHolder(folder: string): Promise<LockHolder | null | 'dead'> {
-  const initial = new Map(remoteLeases(folder, leaseNames(folder)).map(({ name, mtimeMs }) => [name, mtimeMs]));
+  const initial = new Map(remoteTimedLocks(folder, timedLockNames(folder)).map(({ name, mtimeMs }) => [name, mtimeMs]));
   if (initial.size === 0) return 'dead';
   for (let waitedMs = 0; waitedMs < ABANDONED_AFTER_MS; waitedMs += POLL_INTERVAL_MS) {
     await sleep(POLL_INTERVAL_MS);
-    const leases = remoteLeases(folder, [...initial.keys()]);
-    if (leases.length === 0) break;
-    const record = leases.find(({ name, mtimeMs }) => mtimeMs !== initial.get(name))?.record;
+    const timedLocks = remoteTimedLocks(folder, [...initial.keys()]);
+    if (timedLocks.length === 0) break;
+    const record = timedLocks.find(({ name, mtimeMs }) => mtimeMs !== initial.get(name))?.record;
     if (record !== undefined) return record && { pid: record.pid, startedAt: record.startedAt, host: record.host };
   }
   return 'dead';
 }
 
-interface LeaseFile {
+interface TimedLockFile {
   readonly name: string;
   readonly mtimeMs: number;
   /** Null if the file is empty or corrupt. */
-  readonly record: LeaseRecord | null;
+  readonly record: TimedLockRecord | null;
 }
 
-const leaseNames = (folder: string): string[] => fs.readdirSync(folder).filter(isLeaseName);
+const timedLockNames = (folder: string): string[] => fs.readdirSync(folder).filter(isTimedLockName);
 
-/** Returns the leases whose owner may be alive even though its lock socket cannot be reached. */
-function remoteLeases(folder: string, names: readonly string[]): LeaseFile[] {
+/** Returns the timed locks whose owner may be alive even though its lock socket cannot be reached. */
+function remoteTimedLocks(folder: string, names: readonly string[]): TimedLockFile[] {
   return names
-    .flatMap((name) => readLease(folder, name) ?? [])
+    .flatMap((name) => readTimedLock(folder, name) ?? [])
     .filter(({ record }) => record === null || (record.mount !== mountId(folder) && !hasExited(record)));
 }
 
-function readLease(folder: string, name: string): LeaseFile | null {
+function readTimedLock(folder: string, name: string): TimedLockFile | null {
   let descriptor: number | undefined;
   try {
     // Opening the file makes NFS refresh its cached attributes; a plain stat would not.
@@ -177,8 +178,8 @@ function readLease(folder: string, name: string): LeaseFile | null {
   }
 }
 
-function parseRecord(text: string): LeaseRecord | null {
-  const record = tryParseJson(text) as LeaseRecord | null | undefined;
+function parseRecord(text: string): TimedLockRecord | null {
+  const record = tryParseJson(text) as TimedLockRecord | null | undefined;
   if (!record) return null;
   const hasStrings = [record.startedAt, record.host, record.mount].every((value) => typeof value === 'string');
   return hasStrings && Number.isInteger(record.pid) && record.pid > 0 ? record : null;
@@ -200,7 +201,7 @@ function pidNamespace(): string | null {
   return boot !== null && fs.existsSync(path) ? `${boot}/${fs.readlinkSync(path)}` : null;
 }
 
-function hasExited(record: LeaseRecord): boolean {
+function hasExited(record: TimedLockRecord): boolean {
   if (record.pidNamespace === null || record.pidNamespace !== pidNamespace()) return false;
   try {
     // Signal 0 only tests whether the process exists.
