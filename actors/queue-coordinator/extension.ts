@@ -291,7 +291,7 @@ export interface QueueExtension<Entry = unknown, Command = unknown> extends Dead
   addressees?(message: StoredMessage): Iterable<Addressee>;
   /** No client waits for the records now, so routing may lag by 20 ms. It must turn false only through a barrier. */
   readonly mayLag?: boolean;
-  /** No deposed coordinator may cause a second delivery without `redelivered`. See routing-lease.ts. */
+  /** No deposed coordinator may cause a second delivery without `redelivered`. See routing-permit.ts. */
   readonly marksRedeliveries?: boolean;
   /** Whether the queue's messages are left out of the topic's `unconsumedBytesMax`, because it has a limit of its own. */
   hasOwnLimit?(queue: QueueHandle, topic: Topic): boolean;

@@ -16,7 +16,7 @@ import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type BarrierRequest, Barriers, EVERYONE } from './barriers.ts';
 import type { QueueHandle } from './extension.ts';
 import type { Commits, Routing, StateWriter } from './roles.ts';
-import { RoutingLease, SUCCESSION_MS } from './routing-lease.ts';
+import { RoutingPermit, SUCCESSION_MS } from './routing-permit.ts';
 import { Source } from './source.ts';
 
 /** Records and index entries per turn. Every coordinator of the shard may take one before another actor does. */
@@ -57,7 +57,7 @@ export interface Screen {
  * A `Source` reads one partition, or all partitions of an ordered topic, and becomes readable when it may have records. Once
  * per turn, the actor calls `route`, which visits readable sources until the turn's work is used up, and passes each record
  * to the followers of its topic. Routing waits while memory is full (`paused`), while the disk lags (`isBehind`), for the
- * commit after a broadcast, for the renewal of the `RoutingLease`, and for a short rest if no follower is in a hurry.
+ * commit after a broadcast, for the renewal of the `RoutingPermit`, and for a short rest if no follower is in a hurry.
  *
  * What always holds:
  * - All followers of a partition share one routed offset. It moves back only for a new follower with an earlier start
@@ -85,7 +85,7 @@ export class Router {
   readonly #reportedTo = new Map<PartitionId, number>();
   readonly #barriers: Barriers;
   readonly #resumeTimer: FirstDeadline;
-  readonly #lease: RoutingLease;
+  readonly #permit: RoutingPermit;
   /** The queue that routing waits for, because memory is full and a node cannot read spilled indexes yet. */
   #blockedBy: Queue | null = null;
   #isResting = false;
@@ -110,7 +110,7 @@ export class Router {
 
   constructor(engine: Routing & StateWriter & Commits) {
     this.#engine = engine;
-    this.#lease = new RoutingLease(engine);
+    this.#permit = new RoutingPermit(engine);
     engine.selections.wake = (log) => this.#sources.get(log)?.wake();
     this.#barriers = new Barriers(engine, (log) => {
       const start = this.#startsOf(log) && engine.state.routed.get(log);
@@ -136,19 +136,19 @@ export class Router {
         !this.#engine.isBehind &&
         !this.#isResting &&
         !this.#isLogging &&
-        !this.#lease.isAwaited) ||
+        !this.#permit.isAwaited) ||
       this.#barriers.isDue
     );
   }
 
   /** After false, the coordinator gets a message when it should ask again. */
   mayDeliver(): boolean {
-    return this.#lease.check();
+    return this.#permit.check();
   }
 
-  /** Lets the renewal of the lease overlap an append or a barrier's lookups, instead of following them. */
+  /** Lets the renewal of the permit overlap an append or a barrier's lookups, instead of following them. */
   prepare(isPublishing: boolean): void {
-    if (isPublishing || this.#barriers.isAwaited) this.#lease.renewIfDue();
+    if (isPublishing || this.#barriers.isAwaited) this.#permit.renewIfDue();
   }
 
   get pendingBarriers(): number {
@@ -166,16 +166,17 @@ export class Router {
     for (const topic of engine.state.following.starts.keys()) this.#dropStartsWhenPassed(topic);
     this.#whenCaughtUp(() => {
       const { client, state, extensions } = engine;
-      const leased: Queue[] = [];
+      const recovering: Queue[] = [];
       engine.rerouting = false;
       for (const queue of state.queues.values()) {
-        if (client.metadata.clustered && extensions.get(queue.extension ?? '')?.marksRedeliveries) leased.push(queue);
+        if (client.metadata.clustered && extensions.get(queue.extension ?? '')?.marksRedeliveries)
+          recovering.push(queue);
         else queue.endRecovery();
       }
       const endRecovery = (): void => {
-        for (const queue of leased) queue.endRecovery();
+        for (const queue of recovering) queue.endRecovery();
       };
-      if (leased.length > 0) client.after(SUCCESSION_MS, () => this.#whenCaughtUp(endRecovery));
+      if (recovering.length > 0) client.after(SUCCESSION_MS, () => this.#whenCaughtUp(endRecovery));
     });
   }
 
@@ -381,7 +382,7 @@ export class Router {
   route(isAwaited: boolean): void {
     const isUrgent = isAwaited || this.#barriers.isAwaited;
     if ((this.#isResting && !isUrgent) || this.#isLogging || this.#engine.isBehind) return;
-    if (this.#readable.size > 0 && !this.#lease.check()) return;
+    if (this.#readable.size > 0 && !this.#permit.check()) return;
     if (!this.paused) this.#blockedBy = null;
     const isAtEnd = this.#routeReadable();
     if (this.#records > 0) this.#engine.client.context.count('queue_records_matched', this.#records);

@@ -228,7 +228,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     return this.#peers.length > 0 && this.storing + count > LIGHT_LOAD_MAX ? 'nearest' : undefined;
   }
 
-  /** An early sync makes a secondary renew its routing lease while the message is stored, instead of afterwards. */
+  /** An early sync makes a secondary renew its routing permit while the message is stored, instead of afterwards. */
   override expect({ 1: exchange, 2: routingKey, 3: headers }: Publish): void {
     const { host, metadata } = this.environment;
     if (!metadata.clustered) return;

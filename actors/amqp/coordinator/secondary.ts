@@ -270,7 +270,7 @@ export class Secondary extends Role<SecondaryRecord> {
 
   // ---- queues
 
-  /** Waking the queue renews the routing lease, without which nothing is delivered. */
+  /** Waking the queue renews the routing permit, without which nothing is delivered. */
   expectConsumer(queue: string): void {
     this.logConsumer(queue);
     this.vhost.queues.get(queue)?.handle?.wake();

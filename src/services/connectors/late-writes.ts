@@ -7,7 +7,7 @@ import { setTimeout } from 'node:timers/promises';
 import type { PluginState } from '../../plugins/index.ts';
 
 /** A write confirms the leadership again after this time. */
-const LEASE_MS = 1_000;
+const PERMIT_MS = 1_000;
 /** A node that has been cut off needs a while to reach the controller again. */
 const NOTE = { attemptsMax: 600, retryMs: 1_000 };
 
@@ -53,7 +53,7 @@ export class LateWrites {
 
   /**
    * Runs a write that begins at the offset `from`.
-   * @param write gets a function to call before each request, which returns nothing to wait for within the lease.
+   * @param write gets a function to call before each request, which returns nothing to wait for within {@link PERMIT_MS} of a confirmation.
    */
   async guard(
     from: number,
@@ -65,7 +65,7 @@ export class LateWrites {
       await confirmLeader();
       this.#confirmedAt = askedAt;
     };
-    const stillLeads = () => (performance.now() - this.#confirmedAt > LEASE_MS ? confirm() : undefined);
+    const stillLeads = () => (performance.now() - this.#confirmedAt > PERMIT_MS ? confirm() : undefined);
     await stillLeads();
     try {
       await write(stillLeads);

@@ -1,18 +1,18 @@
 /**
  * Keeps a deposed coordinator from making deliveries that need no commit. It routes and delivers only shortly after asking
  * a quorum to confirm its leadership, and so stops before its node can time out. Some failures are noticed sooner, so its
- * successor marks all that arrives within {@link ROUTING_LEASE_MS} as redelivered.
+ * successor marks all that arrives within {@link ROUTING_PERMIT_MS} as redelivered.
  */
 import { RETRY_MS } from '../delivery/broker-client.ts';
 import type { Commits } from './roles.ts';
 
-const ROUTING_LEASE_MS = 2_000;
+const ROUTING_PERMIT_MS = 2_000;
 /** A node times out counting from its last heartbeat, of which a failure timeout has at least four. */
 const FAILURE_TIMEOUT_SHARE = 0.75;
-/** How long a successor allows for the lease, in case the clocks run at different rates. */
-export const SUCCESSION_MS = 1.1 * ROUTING_LEASE_MS;
+/** How long a successor allows for the permit, in case the clocks run at different rates. */
+export const SUCCESSION_MS = 1.1 * ROUTING_PERMIT_MS;
 
-export class RoutingLease {
+export class RoutingPermit {
   readonly #engine: Commits;
   readonly #lengthMs: number;
   /** Monotonic ms. */
@@ -24,7 +24,7 @@ export class RoutingLease {
   constructor(engine: Commits) {
     this.#engine = engine;
     const timeoutMs = engine.init.cluster?.failureTimeoutMs ?? Number.POSITIVE_INFINITY;
-    this.#lengthMs = Math.min(ROUTING_LEASE_MS, FAILURE_TIMEOUT_SHARE * timeoutMs);
+    this.#lengthMs = Math.min(ROUTING_PERMIT_MS, FAILURE_TIMEOUT_SHARE * timeoutMs);
   }
 
   /** Whether records may be routed and delivered now. */
@@ -35,7 +35,7 @@ export class RoutingLease {
     return !this.isAwaited;
   }
 
-  /** Starts a renewal when half of the lease is over. */
+  /** Starts a renewal when half of the permit is over. */
   renewIfDue(): void {
     if (this.#isRenewing || !this.#isNeeded) return;
     const now = this.#engine.client.context.monotonic();
