@@ -142,8 +142,8 @@ export interface Context<In extends Message = Message> extends Asker {
 
   readonly disk: ActorDisk<In>;
   readonly network: ActorNetwork<In>;
-  /** Runs a CPU-heavy job in the thread pool. The callback converts the result into a message to this actor. */
-  run(job: string, argument: unknown, toMessage: (error: string | null, result: unknown) => In): void;
+  /** Runs a CPU-heavy function in the thread pool. The callback converts the result into a message to this actor. */
+  run(functionName: string, argument: unknown, toMessage: (error: string | null, result: unknown) => In): void;
   /** Starts an operation that calls back exactly once, and delivers its result to this actor as a message. */
   when<T>(begin: (done: (value: T) => void) => void, toMessage: (value: T) => In): void;
   count(counter: CounterName, by: number): void;

@@ -223,11 +223,11 @@ export interface Network {
 }
 
 /**
- * Runs named CPU-heavy jobs in worker threads. Arguments and results must be structured-cloneable. The argument is
+ * Runs named CPU-heavy functions in worker threads. Arguments and results must be structured-cloneable. The argument is
  * cloned only when a thread is free, so it must not change until `done`. Shared memory is not copied.
  */
 export interface Pool {
-  run(job: string, argument: unknown, done: (error: string | null, result?: unknown) => void): void;
+  run(functionName: string, argument: unknown, done: (error: string | null, result?: unknown) => void): void;
 }
 
 export interface Logger {

@@ -72,8 +72,8 @@ export type { RunningNode } from './cli/index.ts';
 const EXTENSION = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
 const here = (file: string): string => new URL(`./node/${file}.${EXTENSION}`, import.meta.url).href;
 
-/** Names of the functions that jobs.ts exports to the job pool. */
-const JOBS = [
+/** Names of the functions that pool-functions.ts exports to the thread pool. */
+const POOL_FUNCTIONS = [
   'scanSegment',
   'noteSegmentKeys',
   'filterSegment',
@@ -452,9 +452,9 @@ function systemOf(
       fence: fence.memory,
       time: time.memory,
       log,
-      jobs: Object.fromEntries(JOBS.map((job) => [job, here('jobs')])),
-      jobThreadsMax: 1,
-      jobsWaitingMax: 64,
+      functions: Object.fromEntries(POOL_FUNCTIONS.map((functionName) => [functionName, here('pool-functions')])),
+      poolThreadsMax: 1,
+      poolCallsWaitingMax: 64,
     },
     counters: nodeCounters,
   };

@@ -52,7 +52,7 @@ export function* updateIndex(replica: LocalReplica, { begin, action }: UpdateInd
 function* writeRun(replica: LocalReplica, merged: KeyRun[], fresh: KeyRun, added: Uint8Array[]): Task<boolean> {
   const files: RunSources['files'][number][] = [];
   for (const run of merged) files.push({ run, bytes: yield* replica.readFile(runName(run)) });
-  const bytes = yield* replica.job<Uint8Array | null>('buildKeyRun', { files, added } satisfies RunSources);
+  const bytes = yield* replica.callPool<Uint8Array | null>('buildKeyRun', { files, added } satisfies RunSources);
   const entries = merged.reduce((sum, run) => sum + run.entries, fresh.entries);
   if (bytes !== null)
     yield* replica.writeFile(runName({ ...fresh, first: (merged[0] ?? fresh).first, entries }), bytes);

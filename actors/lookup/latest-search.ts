@@ -98,13 +98,18 @@ export class LatestSearch {
     const isHere = ({ match, hits }: Wanted): boolean =>
       match === undefined && (hits.at(-1) ?? -1) >= base && (hits.at(-1) as number) < read.next;
     const here = [first, ...this.#wanted.filter((other) => other !== first && isHere(other))];
-    const job = { bytes: read.bytes, aborted: read.aborted ?? [], query: here.map(({ id }) => id), countMax: Infinity };
+    const input = {
+      bytes: read.bytes,
+      aborted: read.aborted ?? [],
+      query: here.map(({ id }) => id),
+      countMax: Infinity,
+    };
     const byId = new Map<string | undefined, Wanted>(here.map((wanted) => [wanted.id, wanted]));
     const latest = new Map<string | undefined, Match>();
     const [start, to] = this.#isExact ? spanOfHits(here, base, read.next) : [base, read.next];
     try {
       for (let from = start; from < to; ) {
-        const { matches, next } = yield* this.#replica.findRecords({ ...job, from, to });
+        const { matches, next } = yield* this.#replica.findRecords({ ...input, from, to });
         for (const match of matches) {
           const wanted = byId.get(headerText(match.headers, PROPERTY.messageId));
           if (wanted && isIn(wanted, match.offset) && !(wanted.range && latest.has(wanted.id)))

@@ -7,7 +7,7 @@ import { hasCompressedBatch } from '../../src/core/delivery/record-decoding.ts';
 import { partitionFolder } from '../../src/core/log/format/paths.ts';
 import { type KeyEntries, keyEntries } from '../../src/core/log/search/key-entries.ts';
 import { type ByteRange, isKeyIndexFile, type KeyRun } from '../../src/core/log/search/key-run.ts';
-import { type Matches, type SearchJob, searchBatches } from '../../src/core/log/search/search-batches.ts';
+import { type Matches, type SearchInput, searchBatches } from '../../src/core/log/search/search-batches.ts';
 import { readCrc, readNextOffset } from '../../src/model/batch.ts';
 import { type Fault, fault, ok } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../../src/model/ids.ts';
@@ -30,7 +30,7 @@ type DiskCall<T> = (
   toMessage: (error: DiskError | null, value?: T) => Continuation,
 ) => void;
 
-/** Waking a job thread costs more than examining this much. */
+/** Waking a pool thread costs more than examining this much. */
 const INLINE_BYTES_MAX = 256 * KIB;
 const AS_IS: Decompress = (_codec, bytes) => ok(bytes);
 
@@ -102,8 +102,8 @@ export class LocalReplica {
     return [];
   }
 
-  /** @param read is released when the job has finished. */
-  *job<T>(name: string, argument: unknown, read?: Read): Task<T> {
+  /** @param read is released when the pool call has finished. */
+  *callPool<T>(name: string, argument: unknown, read?: Read): Task<T> {
     const [error, result] = yield* wait<[string | null, unknown]>((then) =>
       this.#client.context.run(name, argument, (...outcome) => resume(() => then(outcome))),
     );
@@ -113,14 +113,16 @@ export class LocalReplica {
   }
 
   /** Skipping to a single record is quick in a read of any size. The caller releases the read. */
-  *findRecords(job: SearchJob): Task<Matches> {
-    const isNarrow = (job.to ?? Number.POSITIVE_INFINITY) - job.from === 1 && !hasCompressedBatch(job.bytes);
-    return isNarrow || isSmall(job.bytes) ? searchBatches(job, AS_IS) : yield* this.job<Matches>('findRecords', job);
+  *findRecords(input: SearchInput): Task<Matches> {
+    const isNarrow = (input.to ?? Number.POSITIVE_INFINITY) - input.from === 1 && !hasCompressedBatch(input.bytes);
+    return isNarrow || isSmall(input.bytes)
+      ? searchBatches(input, AS_IS)
+      : yield* this.callPool<Matches>('findRecords', input);
   }
 
   /** Releases the read. */
   *keyEntries(read: Read): Task<KeyEntries> {
-    if (!isSmall(read.bytes)) return yield* this.job<KeyEntries>('indexKeys', read.bytes, read);
+    if (!isSmall(read.bytes)) return yield* this.callPool<KeyEntries>('indexKeys', read.bytes, read);
     const entries = keyEntries(read.bytes, AS_IS);
     read.arenaRef?.release();
     return entries;

@@ -132,8 +132,8 @@ export class PartitionSearch {
     const { bytes, aborted = [] } = read;
     const countMax = this.#ask.countMax - this.#matches.length;
     try {
-      const job = { bytes, aborted, query: this.#ask, from: this.#position, to, countMax };
-      const found = yield* this.#search.replica.findRecords(job);
+      const input = { bytes, aborted, query: this.#ask, from: this.#position, to, countMax };
+      const found = yield* this.#search.replica.findRecords(input);
       this.#matches.push(...found.matches);
       this.#bytes += found.bytes;
       this.#position = found.next;

@@ -1,6 +1,6 @@
 /**
- * Loads the layouts of registered schemas for an actor that evaluates filters. A job thread parses each schema, and the
- * actors of a shard share the results.
+ * Loads the layouts of registered schemas for an actor that evaluates filters. A pool thread parses each schema, and
+ * the actors of a shard share the results.
  */
 import type { Context } from '../../runtime/actor.ts';
 import { MIB } from '../../src/model/limits.ts';
@@ -19,7 +19,7 @@ import { type Continuation, resume } from './continuation.ts';
 export interface LayoutPorts {
   monotonic(): number;
   after(ms: number, then: () => void): void;
-  run(job: string, argument: unknown, then: (failure: unknown, result: unknown) => void): void;
+  run(functionName: string, argument: unknown, then: (failure: unknown, result: unknown) => void): void;
 }
 
 /** The text of the layout of a schema that does not exist or cannot be parsed. */
@@ -53,7 +53,8 @@ const caches = new WeakMap<ShardMetadata, ShardCache>();
 export const layoutPorts = (context: Context<Continuation>): LayoutPorts => ({
   monotonic: () => context.monotonic(),
   after: (ms, then) => context.after(ms, resume(then)),
-  run: (job, argument, then) => context.run(job, argument, (error, result) => resume(() => then(error, result))),
+  run: (functionName, argument, then) =>
+    context.run(functionName, argument, (error, result) => resume(() => then(error, result))),
 });
 
 export class SchemaLayouts {

@@ -266,7 +266,7 @@ export class MirrorHost {
     return this.ask(catalogAddress(this.context.node), call);
   }
 
-  *job<T>(name: string, argument: unknown): Task<T> {
+  *callPool<T>(name: string, argument: unknown): Task<T> {
     const [error, result] = yield* wait<readonly [string | null, unknown]>((done) =>
       this.context.run(name, argument, (...outcome) => resume(() => done(outcome))),
     );

@@ -11,7 +11,7 @@ import {
   batchPolicyOf,
   checkBatchPolicy,
   inspectsRecords,
-  needsJob,
+  needsPool,
   type PreparedBatch,
 } from '../../src/model/batch-policy.ts';
 import { isBrokerProducer } from '../../src/model/broker-producer.ts';
@@ -24,7 +24,7 @@ import type { AuditResult } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
 import type { InterceptCall } from '../plugins/contract.ts';
-import type { Jobs } from '../requests/jobs.ts';
+import type { PoolCalls } from '../requests/pool-calls.ts';
 import type { RequestServices } from '../requests/request-context.ts';
 import { checkRight } from '../requests/request-guard.ts';
 import { noSuchPartition, Topics } from '../requests/topics.ts';
@@ -34,7 +34,7 @@ export interface AdmissionTools {
   readonly context: Context<never>;
   readonly services: RequestServices;
   readonly metadata: ShardMetadata;
-  readonly jobs: Jobs;
+  readonly poolCalls: PoolCalls;
   /** Called when a submission has nothing left to wait for. */
   resume(submission: Submission): void;
 }
@@ -142,7 +142,7 @@ export class Admission {
     );
   }
 
-  /** Checks the batches and applies their topics' settings. Compressed batches are opened on a job thread. */
+  /** Checks the batches and applies their topics' settings. Compressed batches are opened on a pool thread. */
   validate(submission: Submission, now: number): void {
     const { slots, message } = submission;
     const isOwn = message.source.kind === 'broker';
@@ -153,7 +153,7 @@ export class Admission {
       const { settings } = slot.topic as Topic;
       const demanded = batchPolicyOf(settings, now, slots.length);
       const policy = isOwn && demanded !== null ? { ...demanded, ...ANY_RECORDS } : demanded;
-      if (policy !== null && needsJob(slot.bytes, policy)) this.#prepare(slot, policy, isOwn);
+      if (policy !== null && needsPool(slot.bytes, policy)) this.#prepare(slot, policy, isOwn);
       else if (policy !== null && inspectsRecords(policy))
         slot.fault = checkBatchPolicy(slot.bytes, slot.bytes.subarray(BATCH_HEADER_BYTES), policy);
       else if (
@@ -181,21 +181,21 @@ export class Admission {
       const failure = result.ok ? this.#replace(slot, result.value as Uint8Array) : result.fault;
       if (!isValid) slot.fault = failure;
     });
-    this.#tools.jobs.run('prepareBatch', { batch: slot.bytes, demands: policy }, (failure, result) =>
+    this.#tools.poolCalls.run('prepareBatch', { batch: slot.bytes, demands: policy }, (failure, result) =>
       prepared(failure === null ? (result as Result<PreparedBatch>) : { ok: false, fault: failure }),
     );
   }
 
-  /** Verifies the max timestamps of compressed batches, in one job per request. */
+  /** Verifies the max timestamps of compressed batches, in one pool call per request. */
   #auditTimestamps(submission: Submission, slots: readonly Slot[]): void {
-    const { context, services, jobs } = this.#tools;
+    const { context, services, poolCalls } = this.#tools;
     const { audit } = submission.message.source;
     const audited = this.#awaiting(submission, (results: readonly AuditResult[]) => {
       for (const [index, slot] of slots.entries())
         slot.fault = audit.apply(slot.bytes, results[index] ?? null, context.now(), services.crc32c);
     });
     const batches = slots.map(({ bytes }) => bytes);
-    jobs.run('auditTimestamps', batches, (failure, result) =>
+    poolCalls.run('auditTimestamps', batches, (failure, result) =>
       audited(failure === null ? (result as AuditResult[]) : []),
     );
   }

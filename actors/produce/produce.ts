@@ -25,7 +25,7 @@ import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { MetadataResponse } from '../metadata-cache/contract.ts';
 import type { PartitionResponse } from '../partition/contract.ts';
-import { Jobs } from '../requests/jobs.ts';
+import { PoolCalls } from '../requests/pool-calls.ts';
 import { FEW_PARTITIONS, type RequestServices, tooManyInFlight } from '../requests/request-context.ts';
 import { Admission } from './admission.ts';
 import type { Produce, Produced, Relay, Relayed } from './contract.ts';
@@ -58,7 +58,7 @@ class ProduceStage implements Actor<Inbox> {
   readonly #admission: Admission;
   readonly #dispatcher: Dispatcher;
   readonly #relays: Relays;
-  /** Each source's requests that wait for a lookup, an interceptor or a job, or behind one that does. Oldest first. */
+  /** Each source's requests that wait for a lookup, an interceptor or a pool call, or behind one that does. Oldest first. */
   readonly #parked = new Map<ProduceSource, Submission[]>();
   /** Requests are admitted together in a turn. Doing it between the reads of their sockets is slower. */
   readonly #arrivals: Submission[] = [];
@@ -75,7 +75,7 @@ class ProduceStage implements Actor<Inbox> {
       context: context as Context<never>,
       services,
       metadata: this.#metadata,
-      jobs: new Jobs(context),
+      poolCalls: new PoolCalls(context),
       resume: ({ message }) => this.#resume(message.source),
     });
     this.#dispatcher = new Dispatcher(context);
@@ -216,7 +216,7 @@ class ProduceStage implements Actor<Inbox> {
   /**
    * Takes a submission as far as it can go, and returns true once it is dispatched.
    * @param isFirst no earlier request holds it back. Otherwise only its interceptors start, so that one source cannot fill
-   * the job queue.
+   * the pool queue.
    */
   #advance(submission: Submission, isFirst: boolean, now: number): boolean {
     if (submission.waits === 0 && submission.step === 'screen') {

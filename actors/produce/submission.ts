@@ -26,7 +26,7 @@ export class Submission {
   deadline = 0;
   /** What happens next, once nothing is awaited. */
   step: 'screen' | 'validate' | 'dispatch' = 'screen';
-  /** Number of lookups, interceptor calls and jobs that are running. */
+  /** Number of lookups, interceptor calls and pool calls that are running. */
   waits = 0;
   /** The version of the rules under which the rights were last checked. */
   rightsVersion: number | undefined = undefined;

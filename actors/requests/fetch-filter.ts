@@ -1,6 +1,6 @@
-/** Passes a fetch session's reads through its filter, in a job thread so that other clients are not delayed. */
+/** Passes a fetch session's reads through its filter, in a pool thread so that other clients are not delayed. */
 
-import type { FilteredBatches, FilterJob } from '../../src/core/log/search/filter-batches.ts';
+import type { FilteredBatches, FilterInput } from '../../src/core/log/search/filter-batches.ts';
 import { failed, type Result } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { SchemaLayouts } from '../messaging/schema-layouts.ts';
@@ -20,7 +20,7 @@ export class FetchFilter {
   readonly #context: RequestContext;
   /** Null unless the filter reads values. */
   readonly #layouts: SchemaLayouts | null;
-  /** The schemas of recent reads. Their layouts go with each job, which thus rarely has to be repeated. */
+  /** The schemas of recent reads. Their layouts go with each pool call, which thus rarely has to be repeated. */
   #schemaIds: readonly number[] = [];
 
   constructor(context: RequestContext, expression: string, readsValue: boolean) {
@@ -30,7 +30,7 @@ export class FetchFilter {
       ? new SchemaLayouts(context.metadata, {
           monotonic: () => context.monotonic(),
           after: (ms, then) => context.actor.alarm(context.monotonic() + ms, then),
-          run: (job, argument, then) => context.jobs.run(job, argument, then),
+          run: (functionName, argument, then) => context.poolCalls.run(functionName, argument, then),
         })
       : null;
   }
@@ -66,8 +66,8 @@ export class FetchFilter {
 
   #run(bytes: Uint8Array, texts: Map<number, string>, then: OnFiltered): void {
     const schemas = this.#layouts && { schemas: { idMax: this.#layouts.idMax, layouts: [...texts] } };
-    const job: FilterJob = { bytes, filter: this.expression, ...schemas };
-    this.#context.jobs.run('filterFetched', job, (failure, result) => {
+    const input: FilterInput = { bytes, filter: this.expression, ...schemas };
+    this.#context.poolCalls.run('filterFetched', input, (failure, result) => {
       const filtered = (failure === null ? result : { ok: false, fault: failure }) as Result<
         FilteredBatches | number[]
       >;

@@ -22,7 +22,7 @@ import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/as
 import { gather } from '../messaging/gather.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
-import type { Jobs } from './jobs.ts';
+import type { PoolCalls } from './pool-calls.ts';
 import type { ConnectionSecurity } from './security.ts';
 import type { Topics } from './topics.ts';
 import type { ProtocolMeter } from './traffic.ts';
@@ -113,7 +113,7 @@ export interface RequestContext extends RequestServices, RequestSource {
   readonly leasingPolls: Set<() => void>;
   /** The long polls have been cancelled, and the client may not see further responses. */
   isClosing?(): boolean;
-  readonly jobs: Jobs;
+  readonly poolCalls: PoolCalls;
   /** Monotonic clock, ms. */
   monotonic(): number;
   /** The broker's time, in Unix ms. */

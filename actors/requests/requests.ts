@@ -21,7 +21,6 @@ import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
 import { isForwardedDryRun } from './dry-runs.ts';
 import { Fetches } from './fetches.ts';
-import { Jobs } from './jobs.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { NEEDS_METADATA, whenLoaded } from './loaded.ts';
 import { findMessages } from './lookup.ts';
@@ -32,6 +31,7 @@ import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
 import { checkActorsCall, connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
+import { PoolCalls } from './pool-calls.ts';
 import { queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
@@ -200,7 +200,7 @@ export class Requests {
       longPolls: new Set(),
       leasingPolls: new Set(),
       isClosing: () => this.#closing,
-      jobs: new Jobs(context),
+      poolCalls: new PoolCalls(context),
       memory: new RequestMemory(services.heapBudget),
       monotonic: () => context.monotonic(),
       now: () => context.now(),
@@ -281,8 +281,8 @@ export class Requests {
 
   /** True if only caches remain, so that this object can be discarded. */
   get idle(): boolean {
-    const { actor, jobs } = this.#context;
-    return actor.asks.idle && jobs.idle && this.#fetches.idle;
+    const { actor, poolCalls } = this.#context;
+    return actor.asks.idle && poolCalls.idle && this.#fetches.idle;
   }
 
   /** Releases all heap budget. */

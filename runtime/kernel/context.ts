@@ -194,9 +194,9 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#host.whenAllocatable(this, message);
   }
 
-  run(job: string, argument: unknown, toMessage: (error: string | null, result: unknown) => Message): void {
+  run(functionName: string, argument: unknown, toMessage: (error: string | null, result: unknown) => Message): void {
     this.resources.begin();
-    this.#host.ports.pool.run(job, argument, (error, result) => {
+    this.#host.ports.pool.run(functionName, argument, (error, result) => {
       if (this.resources.finish()) this.complete(() => toMessage(error, result));
     });
   }

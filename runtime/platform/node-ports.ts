@@ -20,11 +20,11 @@ export interface PortSettings {
   /** The memory of the node's `BrokerTime`. */
   readonly time?: SharedArrayBuffer;
   readonly log: Pick<LoggerOptions, 'level' | 'format'>;
-  /** Maps each job name to the URL of the module that exports it. */
-  readonly jobs: Readonly<Record<string, string>>;
-  /** Maximum job threads per shard. */
-  readonly jobThreadsMax: number;
-  readonly jobsWaitingMax: number;
+  /** Maps each function name to the URL of the module that exports it. */
+  readonly functions: Readonly<Record<string, string>>;
+  /** Maximum pool threads per shard. */
+  readonly poolThreadsMax: number;
+  readonly poolCallsWaitingMax: number;
 }
 
 /** The shared counter memory, owned by the main thread. */
@@ -50,9 +50,9 @@ export function createPorts(settings: PortSettings, counters: CounterRows, shard
     disk: settings.fence === undefined ? disk : new FencedDisk(disk, new WriteFence(settings.fence)),
     network: new NodeNetwork((reason) => logger.warn({ reason }, 'a listener could not accept')),
     pool: new ThreadPool({
-      jobs: settings.jobs,
-      threadsMax: settings.jobThreadsMax,
-      queueMax: settings.jobsWaitingMax,
+      functions: settings.functions,
+      threadsMax: settings.poolThreadsMax,
+      queueMax: settings.poolCallsWaitingMax,
     }),
     logger,
     counters: new ShardCounters(counters.definitions, counters.memory, shard),

@@ -11,8 +11,8 @@ import { SeededRandom } from './random.ts';
 
 export interface WorldOptions {
   readonly seed: number;
-  /** Pool job functions, by name. */
-  readonly jobs?: Readonly<Record<string, (argument: never) => unknown>>;
+  /** Pool functions, by name. */
+  readonly functions?: Readonly<Record<string, (argument: never) => unknown>>;
   readonly trace?: (line: string) => void;
   /** See `Actor.checkInvariants`. Its cost grows with an actor's state, so scripted runs with large backlogs leave it off. */
   readonly checksInvariants?: boolean;
@@ -73,7 +73,7 @@ export class World {
       random: this.random.fork(),
       disk: disk.port,
       network,
-      pool: new SimulatedPool({ clock, random: this.random.fork(), jobs: this.#options.jobs ?? {} }),
+      pool: new SimulatedPool({ clock, random: this.random.fork(), functions: this.#options.functions ?? {} }),
       logger: this.#logger(host),
       counters: new SimulatedCounters(),
       checksInvariants: this.#options.checksInvariants ?? false,

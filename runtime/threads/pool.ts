@@ -1,5 +1,5 @@
 /**
- * The thread pool for CPU-heavy jobs, and the only piscina import. Threads start on demand and exit when idle. A job is
+ * The thread pool for CPU-heavy work, and the only piscina import. Threads start on demand and exit when idle. A pool function is
  * an exported function, looked up by name. A call costs about 70 µs, so keep it off the hot path.
  */
 import { fileURLToPath } from 'node:url';
@@ -10,10 +10,10 @@ import type { Pool } from '../ports.ts';
 const loadPiscina = lazyPackage<typeof import('piscina')>('piscina');
 
 export interface PoolOptions {
-  /** Maps each job name to the URL of the `.ts` or `.js` module that exports it. */
-  readonly jobs: Readonly<Record<string, string>>;
+  /** Maps each function name to the URL of the `.ts` or `.js` module that exports it. */
+  readonly functions: Readonly<Record<string, string>>;
   readonly threadsMax: number;
-  /** Maximum number of queued jobs. Further jobs fail. */
+  /** Maximum number of queued calls. Further calls fail. */
   readonly queueMax: number;
 }
 
@@ -31,25 +31,27 @@ interface Threads {
 export class ThreadPool implements Pool {
   readonly #options: PoolOptions;
   readonly #modules: ReadonlyMap<string, string>;
-  /** Created at the first job, since most nodes never run one. */
+  /** Created at the first call, since most nodes never run one. */
   #threads: Promise<Threads> | null = null;
   #closed = false;
 
   constructor(options: PoolOptions) {
     this.#options = options;
-    this.#modules = new Map(Object.entries(options.jobs).map(([job, url]) => [job, fileURLToPath(url)]));
+    this.#modules = new Map(
+      Object.entries(options.functions).map(([functionName, url]) => [functionName, fileURLToPath(url)]),
+    );
   }
 
-  run(job: string, argument: unknown, done: (error: string | null, result?: unknown) => void): void {
-    const filename = this.#modules.get(job);
+  run(functionName: string, argument: unknown, done: (error: string | null, result?: unknown) => void): void {
+    const filename = this.#modules.get(functionName);
     if (filename === undefined || this.#closed) {
-      setImmediate(done, this.#closed ? 'the pool is closed' : `no job is named ${job}`);
+      setImmediate(done, this.#closed ? 'the pool is closed' : `no pool function is named ${functionName}`);
       return;
     }
     this.#threads ??= this.#start();
     this.#threads
       .then((threads) =>
-        threads.piscina.run(argument, { filename, name: job }).catch((error: unknown) => {
+        threads.piscina.run(argument, { filename, name: functionName }).catch((error: unknown) => {
           throw threads.failure ?? error;
         }),
       )
@@ -59,7 +61,7 @@ export class ThreadPool implements Pool {
       );
   }
 
-  /** Terminates the threads. Running and later jobs fail. */
+  /** Terminates the threads. Running and later calls fail. */
   close(done: () => void): void {
     this.#closed = true;
     const ended = (): void => {
@@ -69,11 +71,11 @@ export class ThreadPool implements Pool {
     else this.#threads.then(({ piscina }) => piscina.destroy()).then(ended, ended);
   }
 
-  /** If the pool fails to start, for example with EMFILE, it is discarded and the next job creates a new one. */
+  /** If the pool fails to start, for example with EMFILE, it is discarded and the next call creates a new one. */
   async #start(): Promise<Threads> {
     try {
       const threads: Threads = { piscina: await startThreads(this.#options), failure: null };
-      // Without this listener the error would be thrown, and queued jobs would never complete.
+      // Without this listener the error would be thrown, and queued calls would never complete.
       threads.piscina.on('error', (error: Error) => {
         if (threads.failure !== null) return;
         threads.failure = error;
@@ -95,7 +97,7 @@ async function startThreads({ threadsMax, queueMax }: PoolOptions): Promise<Pisc
     maxThreads: threadsMax,
     maxQueue: queueMax,
     idleTimeout: IDLE_MS,
-    // A large young generation would retain garbage long after a job.
+    // A large young generation would retain garbage long after a call.
     resourceLimits: { maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
     // A thread that idles in Atomics.wait cannot be stopped gracefully.
     atomics: 'disabled',

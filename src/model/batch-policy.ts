@@ -1,6 +1,6 @@
 /**
  * Applies topic settings to batches that passed {@link checkBatch}: required keys, timestamp bounds, the storage codec
- * and LogAppendTime. Compressed batches are handled in a job thread.
+ * and LogAppendTime. Compressed batches are handled in a pool thread.
  */
 
 import {
@@ -25,7 +25,7 @@ import { type Decompress, skipNullable } from './record.ts';
 import { isCompacted, type TopicSettings } from './topic.ts';
 import { VarintReader } from './varint.ts';
 
-/** A topic's requirements for a batch. Plain data, because it is sent to job threads. */
+/** A topic's requirements for a batch. Plain data, because it is sent to pool threads. */
 export interface BatchPolicy {
   /** Every record needs a key, as compacted topics require. */
   readonly keyed: boolean;
@@ -63,8 +63,8 @@ export function batchPolicyOf(settings: TopicSettings, now: number, batches: num
   };
 }
 
-/** Whether the batch must be decompressed or recompressed, which happens in a job thread. */
-export function needsJob(batch: Uint8Array, policy: BatchPolicy): boolean {
+/** Whether the batch must be decompressed or recompressed, which happens in a pool thread. */
+export function needsPool(batch: Uint8Array, policy: BatchPolicy): boolean {
   const own = codecOf(readAttributes(batch));
   return (policy.codec !== null && policy.codec !== own) || (inspectsRecords(policy) && own !== 'none');
 }
@@ -146,12 +146,12 @@ export interface Codecs {
 }
 
 /**
- * The rewritten batch, or a marker if it is unchanged. A job must not return its input, which may be in shared
+ * The rewritten batch, or a marker if it is unchanged. A pool call must not return its input, which may be in shared
  * memory.
  */
 export type PreparedBatch = Uint8Array | 'as it came';
 
-/** Decompresses the batch, validates it, corrects its max timestamp and converts it to the topic's codec. Runs in a job thread. */
+/** Decompresses the batch, validates it, corrects its max timestamp and converts it to the topic's codec. Runs in a pool thread. */
 export function applyBatchPolicy(
   batch: Uint8Array,
   policy: BatchPolicy,

@@ -22,8 +22,8 @@ import type { Decompress } from './record.ts';
 export const PLAUSIBLE_SKEW_MS = 60_000;
 /** Correct headers after which a connection's plausible headers are trusted. */
 export const BATCHES_UNTIL_TRUSTED = 32;
-/** A job stops after decompressing this much, so that one request cannot occupy a thread for long. */
-const JOB_BYTES_MAX = 2 * DECOMPRESSED_BYTES_MAX;
+/** A pool call stops after decompressing this much, so that one request cannot occupy a thread for long. */
+const CALL_BYTES_MAX = 2 * DECOMPRESSED_BYTES_MAX;
 
 /** The records' real max timestamp, a fault if one is out of range, or null if the batch was not decoded. */
 export type AuditResult = number | Fault | null;
@@ -59,9 +59,9 @@ export class TimestampAudit {
   }
 }
 
-/** Decompresses the batches and finds the max timestamp of each. Runs in a job thread. */
+/** Decompresses the batches and finds the max timestamp of each. Runs in a pool thread. */
 export function auditBatches(batches: readonly Uint8Array[], decompress: Decompress): AuditResult[] {
-  let budget = JOB_BYTES_MAX;
+  let budget = CALL_BYTES_MAX;
   return batches.map((batch) => {
     const codec = codecOf(readAttributes(batch));
     if (codec === undefined || budget <= 0) return null;

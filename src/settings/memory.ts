@@ -1,6 +1,6 @@
 /**
  * Divides the `memory` setting so that the process's resident memory stays below it:
- * memory = process + rings + shards × (thread + job thread + heap + arena + arena block table)
+ * memory = process + rings + shards × (thread + pool thread + heap + arena + arena block table)
  */
 import type { HeapPlan } from '../model/heap-account.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, GIB, KIB, MIB } from '../model/limits.ts';
@@ -28,10 +28,10 @@ const PROCESS_BYTES = 114 * MIB;
  */
 const THREAD_BYTES = 24 * MIB;
 /**
- * Allowance for a shard's job thread. It uses 20 MiB during compaction, but job threads start on demand and rarely all
- * run at once.
+ * Allowance for a shard's pool thread. It uses 20 MiB during compaction, but pool threads start on demand and rarely
+ * all run at once.
  */
-const JOB_THREAD_BYTES = 12 * MIB;
+const POOL_THREAD_BYTES = 12 * MIB;
 /** The part of the heap that is the young generation. */
 const YOUNG_HEAP_BYTES = 12 * MIB;
 /**
@@ -71,7 +71,7 @@ const allRings = (shards: number): number => 2 * shards * (shards - 1) * ringByt
 const withTable = (shards: number): number => 1 + (WORD_BYTES * (TABLE_WORDS + shards)) / BLOCK_BYTES;
 /** Overhead that is subtracted before memory is divided among the shards. */
 const fixedBytes = (shards: number): number =>
-  PROCESS_BYTES + shards * (THREAD_BYTES + JOB_THREAD_BYTES) + allRings(shards);
+  PROCESS_BYTES + shards * (THREAD_BYTES + POOL_THREAD_BYTES) + allRings(shards);
 
 /** Minimum memory for this many shards, in bytes, rounded up to a whole MiB. */
 export function minimumMemory(shards: number): number {

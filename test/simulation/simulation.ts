@@ -16,7 +16,7 @@ import {
   noteSegmentKeys,
   prepareBatch,
   scanSegment,
-} from '../../src/node/jobs.ts';
+} from '../../src/node/pool-functions.ts';
 import { SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../src/testing/simulation/packs.ts';
@@ -116,8 +116,8 @@ export class Simulation {
       this.#notice(line);
       options.trace?.(line);
     };
-    const jobs = { scanSegment, noteSegmentKeys, filterSegment, prepareBatch, auditTimestamps, findTime };
-    this.world = new World({ seed: options.seed, jobs, trace, checksInvariants: true });
+    const functions = { scanSegment, noteSegmentKeys, filterSegment, prepareBatch, auditTimestamps, findTime };
+    this.world = new World({ seed: options.seed, functions, trace, checksInvariants: true });
     this.checker = new Checker(() => this.world.clock.monotonic());
     const tap = new Tap(this.digest, {
       effect: (operation, path) => this.faultInjector.effect(operation, path),

@@ -34,7 +34,7 @@ import { KIB, MIB } from '../../src/model/limits.ts';
 import { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { openRecords } from '../../src/model/record.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
-import { filterSegment, findTime, noteSegmentKeys, scanSegment } from '../../src/node/jobs.ts';
+import { filterSegment, findTime, noteSegmentKeys, scanSegment } from '../../src/node/pool-functions.ts';
 
 const NODE: NodeId = id(1);
 const HOST = 'node';
@@ -96,8 +96,8 @@ export class StorageWorld {
     this.#options = options;
     // Disable time retention, because test records have old timestamps.
     this.settings = { ...TOPIC_DEFAULTS, retentionMs: -1, ...options.settings };
-    const jobs = { scanSegment, noteSegmentKeys, filterSegment, findTime };
-    this.world = new World({ seed: options.seed ?? 1, jobs, checksInvariants: options.checksInvariants ?? false });
+    const functions = { scanSegment, noteSegmentKeys, filterSegment, findTime };
+    this.world = new World({ seed: options.seed ?? 1, functions, checksInvariants: options.checksInvariants ?? false });
     this.start(options.shards ?? 1);
   }
 

@@ -108,7 +108,7 @@ export function rulesOf(host: MirrorHost, topic: Topic, limit: number): Comparis
   return {
     digestRecords:
       isCompacted(topic.settings) || isErased
-        ? (bytes) => retrying(host, () => host.job<RecordDigests>('digestRecords', new Uint8Array(bytes)))
+        ? (bytes) => retrying(host, () => host.callPool<RecordDigests>('digestRecords', new Uint8Array(bytes)))
         : null,
     limit,
     isErased,

@@ -51,7 +51,7 @@ export function copySchemasOf(
   const lastId = lastIdOf(host);
   const isNeeded = mirror.schemasUrl !== null && runs.some(({ length }) => length > 0);
   const search = isNeeded && { runs: runs.map((bytes) => new Uint8Array(bytes)), idMax: lastId + IDS_AHEAD_MAX };
-  const searching = search && host.spawn(host.job<number[][]>('findSchemaIds', search));
+  const searching = search && host.spawn(host.callPool<number[][]>('findSchemaIds', search));
   const isUnknown = (id: number): boolean => !isCopied(host, mirror, id);
   const nearestFirst = (one: number, other: number): number => Math.abs(one - lastId) - Math.abs(other - lastId);
   let copying: ReturnType<typeof host.spawn<void>> | undefined;

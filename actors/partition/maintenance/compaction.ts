@@ -1,6 +1,6 @@
 /**
  * Runs log compaction as planned by src/core/log/compaction/plan.ts. Builds a map of each key's latest offset from the dirty
- * range, then rewrites groups of segments without the superseded records. A job thread processes one piece at a time,
+ * range, then rewrites groups of segments without the superseded records. A pool thread processes one piece at a time,
  * so memory holds only that piece, its output and the map. A failed run is retried later.
  */
 import type { ArenaRef, Context } from '../../../runtime/actor.ts';
@@ -414,7 +414,7 @@ export class PartitionCompaction {
       });
   }
 
-  /** The job's input for the first piece of a run that has no table. */
+  /** The pool call's input for the first piece of a run that has no table. */
   #inputOf({ segmentIndex, plan, bytes }: Piece, group: readonly Segment[]): FilterPiece {
     const { log, producers } = this.#parts;
     const { partition, settings } = log;

@@ -1,6 +1,6 @@
 /**
  * Detects corruption early by reading sealed segments at a throttled rate and verifying each batch against its index
- * entry on a job thread. Records damaged ranges but does not repair them.
+ * entry on a pool thread. Records damaged ranges but does not repair them.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import { ENTRY_BYTES } from '../../../src/core/log/format/entry.ts';

@@ -487,8 +487,8 @@ export class ReadHandler {
   }
 
   /**
-   * Finds the record within a batch and releases the arena reference. Compressed batches go to a job thread; a full job
-   * queue yields OVERLOADED.
+   * Finds the record within a batch and releases the arena reference. Compressed batches go to a pool thread; a full
+   * pool queue yields OVERLOADED.
    */
   #searchBatch(bytes: Uint8Array, arenaRef: ArenaRef, time: number, { found, refuse }: Search): void {
     const batch = bytes.subarray(0, readBatchBytes(bytes));

@@ -85,7 +85,7 @@ function* read(
   const bodies = !hasCompressedBatch(bytes)
     ? ok(undefined)
     : yield* wait<Result<BatchBodies>>((resume) =>
-        context.jobs.run('decompressBatches', bytes, (fault, result) =>
+        context.poolCalls.run('decompressBatches', bytes, (fault, result) =>
           resume(fault === null ? ok(result as BatchBodies) : { ok: false, fault }),
         ),
       );

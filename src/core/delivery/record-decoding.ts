@@ -73,7 +73,7 @@ export function hasCompressedBatch(bytes: Uint8Array): boolean {
   return false;
 }
 
-/** Runs in a job thread. Stops early once the output is large. */
+/** Runs in a pool thread. Stops early once the output is large. */
 export function decompressBodies(bytes: Uint8Array, decompress: Decompress): BatchBodies {
   const bodies: BatchBodies[number][] = [];
   let total = 0;

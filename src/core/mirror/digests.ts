@@ -36,7 +36,7 @@ const digestOfBatch = (batch: Uint8Array): Digest => ({
 export const batchDigests = (bytes: Uint8Array): Digest[] =>
   [...batchesIn(bytes)].map(digestOfBatch).filter(({ count }) => count > 0);
 
-/** Runs in a job thread. A batch that cannot be opened is compared as a whole. */
+/** Runs in a pool thread. A batch that cannot be opened is compared as a whole. */
 export function digestsOf(bytes: Uint8Array, decompress: Decompress, crc32c: Crc32c): RecordDigests {
   const digests: Digest[] = [];
   let next = 0;

@@ -1,4 +1,4 @@
-/** Finds the schema ids that records start with, as Confluent's serializers write them. Runs in a job thread. */
+/** Finds the schema ids that records start with, as Confluent's serializers write them. Runs in a pool thread. */
 import { batchesIn, hasValidCrc } from '../../model/batch.ts';
 import type { Crc32c } from '../../model/crc.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';

@@ -12,7 +12,8 @@ import type { SaltedPassword } from '../../requests/access.ts';
 const ITERATIONS = 8_192;
 const SALT_BYTES = 18;
 export const SECRET_CHARS_MAX = 1_024;
-const JOB_URL = new URL(`./hash-job.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url).href;
+const FUNCTIONS_URL = new URL(`./hash-functions.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url)
+  .href;
 
 const digest = (text: string): Buffer => hash('sha256', text, 'buffer');
 
@@ -57,8 +58,8 @@ export class Passwords {
   readonly #cacheKey = randomBytes(32).toString('hex');
 
   constructor(threads = 1, waitingMax = LOGINS_WAITING_MAX) {
-    const jobs = { hashPassword: JOB_URL, hashLike: JOB_URL };
-    const pool = (): ThreadPool => new ThreadPool({ jobs, threadsMax: threads, queueMax: waitingMax });
+    const functions = { hashPassword: FUNCTIONS_URL, hashLike: FUNCTIONS_URL };
+    const pool = (): ThreadPool => new ThreadPool({ functions, threadsMax: threads, queueMax: waitingMax });
     this.#pools = { mqtt: pool(), other: pool() };
     this.#waitingMax = waitingMax;
   }
@@ -163,9 +164,9 @@ export class Passwords {
     return credentialOf(mechanism, { iterations, salt, saltedPassword });
   }
 
-  #run(queue: Queue, job: string, argument: unknown): Promise<Uint8Array> {
+  #run(queue: Queue, functionName: string, argument: unknown): Promise<Uint8Array> {
     return new Promise((resolve, reject) =>
-      this.#pools[queue].run(job, argument, (error, result) => {
+      this.#pools[queue].run(functionName, argument, (error, result) => {
         if (error !== null) reject(new Refusal('OVERLOADED', `the password could not be hashed: ${error}`));
         else resolve(result as Uint8Array);
       }),

@@ -2,7 +2,7 @@
 import { PeerNetwork } from '../../../runtime/simulated/peer-network.ts';
 import { World } from '../../../runtime/simulated/world.ts';
 import { ClusterState } from '../../model/metadata/cluster.ts';
-import * as jobs from '../../node/jobs.ts';
+import * as functions from '../../node/pool-functions.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
 import { SimulatedClient } from './client.ts';
 import { NATIVE_PORT, SimulatedNode, type SimulatedNodeOptions } from './node.ts';
@@ -55,7 +55,7 @@ export class SimulatedCluster {
     shares,
     checksInvariants = false,
   }: SimulatedClusterOptions) {
-    const world = new World({ seed, jobs, checksInvariants, ...(trace && { trace }) });
+    const world = new World({ seed, functions, checksInvariants, ...(trace && { trace }) });
     const network = new PeerNetwork(world.clock, world.random.fork());
     const seeds = Array.from({ length: standalone ? 1 : nodes }, (_, index) => `n${index + 1}`);
     this.world = world;

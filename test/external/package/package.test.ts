@@ -98,7 +98,7 @@ test.serial('the broker, the CLI, the portal, zstd and the client work on every 
     t.regex(await (await fetch(broker.adminUrl)).text(), /<title>Callboard/, version);
     t.regex(await (await fetch(`${broker.adminUrl}/api/v1/topics/invoices/messages`)).text(), /"hello"/, version);
     t.regex(await (await fetch(`${broker.adminUrl}/api/v1/openapi.json`)).text(), /"NodeStatus"/, version);
-    // A compacted topic makes the broker decompress each batch, in its job pool.
+    // A compacted topic makes the broker decompress each batch, in its thread pool.
     await cli('topic create keyed --set cleanup=compact');
     const values = nodes.map((node) => node.version.repeat(100));
     for (const [index, node] of nodes.entries())

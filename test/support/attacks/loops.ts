@@ -9,7 +9,7 @@ import { isMainThread, threadId, threadName } from 'node:worker_threads';
 
 const POLL_MS = 100;
 
-/** Job pool threads are excluded: they block for the length of a job by design. */
+/** Pool threads are excluded: they block for the length of a pool call by design. */
 const isServing = isMainThread || threadName?.startsWith('shard') === true;
 const folder = process.env.TEST_DELAY_FOLDER ?? '';
 if (isServing) {

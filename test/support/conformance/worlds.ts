@@ -14,14 +14,14 @@ import { World } from '../../../runtime/simulated/world.ts';
 import { ThreadPool } from '../../../runtime/threads/pool.ts';
 import { freePort } from '../node.ts';
 import { unless } from '../optional.ts';
-import * as jobs from './jobs.ts';
+import * as functions from './pool-functions.ts';
 
 export interface PortsWorld {
   readonly clock: Clock;
   readonly random: Random;
   readonly disk: Disk;
   readonly network: Network;
-  /** Runs the jobs in jobs.ts. */
+  /** Runs the functions in pool-functions.ts. */
   readonly pool: Pool;
   /** The host name for connecting to a local listener. */
   readonly host: string;
@@ -34,13 +34,13 @@ export interface PortsWorld {
   end(): void;
 }
 
-const JOBS_URL = new URL('./jobs.ts', import.meta.url).href;
+const FUNCTIONS_URL = new URL('./pool-functions.ts', import.meta.url).href;
 const WAIT_MS_MAX = 60_000;
 
 export function realWorld(): PortsWorld {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-conformance-'));
-  const byName = Object.fromEntries(Object.keys(jobs).map((job) => [job, JOBS_URL]));
-  const pool = new ThreadPool({ jobs: byName, threadsMax: 1, queueMax: 16 });
+  const byName = Object.fromEntries(Object.keys(functions).map((name) => [name, FUNCTIONS_URL]));
+  const pool = new ThreadPool({ functions: byName, threadsMax: 1, queueMax: 16 });
   return {
     pool,
     clock: new NodeClock(),
@@ -72,7 +72,7 @@ export function realWorld(): PortsWorld {
 }
 
 export function simulatedWorld(seed = 1): PortsWorld {
-  const world = new World({ seed, jobs });
+  const world = new World({ seed, functions });
   const ports = world.ports('here');
   return {
     ...ports,

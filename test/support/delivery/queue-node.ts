@@ -1,6 +1,5 @@
 /** A standalone node in simulated time, with synchronous calls to its batcher and queue coordinators. */
 
-import { type Continuation } from '../../../runtime/ask.ts';
 import assert from 'node:assert/strict';
 import { batcherAddress } from '../../../actors/batcher/contract.ts';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
@@ -14,6 +13,7 @@ import {
   queueCoordinatorAddress,
 } from '../../../actors/queue-coordinator/contract.ts';
 import type { Address, Context, Kind, Message } from '../../../runtime/actor.ts';
+import type { Continuation } from '../../../runtime/ask.ts';
 import { World } from '../../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import { id, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
@@ -30,7 +30,7 @@ import {
   type Settlement,
 } from '../../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
-import * as jobs from '../../../src/node/jobs.ts';
+import * as functions from '../../../src/node/pool-functions.ts';
 import type { AcquireRequest, QueueReply, SingleQueueRequest } from '../../../src/requests/queues.ts';
 import { composeSimulated, planOf } from '../../../src/testing/simulation/node.ts';
 import { HOST } from '../../simulation/address.ts';
@@ -54,7 +54,7 @@ export function content(
 }
 
 export class QueueNode {
-  readonly world = new World({ seed: 1, jobs });
+  readonly world = new World({ seed: 1, functions });
   readonly pushed: QueuePush[] = [];
   /** The types of the messages that the queue coordinators have received. */
   readonly received: string[] = [];

@@ -1,11 +1,11 @@
-/** The garbage collections that a job thread forces while it decompresses batches. */
+/** The garbage collections that a pool thread forces while it decompresses batches. */
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
 import test from 'ava';
 import { compress } from '../../../src/compression/compression.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { decompressBatches } from '../../../src/node/jobs.ts';
+import { decompressBatches } from '../../../src/node/pool-functions.ts';
 import { batchOf } from '../../support/batches.ts';
 
 const RECORD = { timestamp: 1, key: 'key', value: new Uint8Array(MIB / 16), headers: [] };

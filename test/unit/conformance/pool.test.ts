@@ -1,4 +1,4 @@
-/** Conformance suite for the real and simulated job pools, and deliberately broken pools that it must reject. */
+/** Conformance suite for the real and simulated thread pools, and deliberately broken pools that it must reject. */
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Pool } from '../../../runtime/ports.ts';
@@ -12,8 +12,10 @@ import {
   simulatedWorld,
 } from '../../support/conformance/worlds.ts';
 
-const run = <T>(world: PortsWorld, job: string, argument: unknown): Promise<T> =>
-  callPort<T>(world, (done) => world.pool.run(job, argument, done as (error: string | null, result?: unknown) => void));
+const run = <T>(world: PortsWorld, functionName: string, argument: unknown): Promise<T> =>
+  callPort<T>(world, (done) =>
+    world.pool.run(functionName, argument, done as (error: string | null, result?: unknown) => void),
+  );
 
 async function reason(call: Promise<unknown>): Promise<string> {
   try {
@@ -62,8 +64,8 @@ const clauses: readonly Clause[] = [
   {
     title: 'an unknown job is rejected',
     async run(world) {
-      for (const job of ['other', '__proto__', 'constructor', 'toString'])
-        assert.equal(await reason(run(world, job, null)), `no job is named ${job}`);
+      for (const functionName of ['other', '__proto__', 'constructor', 'toString'])
+        assert.equal(await reason(run(world, functionName, null)), `no pool function is named ${functionName}`);
     },
   },
 ];
@@ -71,15 +73,17 @@ const clauses: readonly Clause[] = [
 registerSuite(clauses);
 
 const defects: Readonly<Record<string, (pool: Pool) => Pool>> = {
-  'synchronous callbacks': () => ({ run: (_job, _argument, done) => done(null, 11) }),
+  'synchronous callbacks': () => ({ run: (_functionName, _argument, done) => done(null, 11) }),
   'arguments that are not copied': (pool) => ({
-    run: (job, argument, done) => pool.run(job, argument, (error) => done(error, argument)),
+    run: (functionName, argument, done) => pool.run(functionName, argument, (error) => done(error, argument)),
   }),
   'shared memory that is copied': (pool) => ({
-    run: (job, argument, done) => pool.run(job, argument instanceof Uint8Array ? argument.slice() : argument, done),
+    run: (functionName, argument, done) =>
+      pool.run(functionName, argument instanceof Uint8Array ? argument.slice() : argument, done),
   }),
   'errors reported as results': (pool) => ({
-    run: (job, argument, done) => pool.run(job, argument, (error, result) => done(null, error ?? result)),
+    run: (functionName, argument, done) =>
+      pool.run(functionName, argument, (error, result) => done(null, error ?? result)),
   }),
 };
 

@@ -8,11 +8,12 @@ import { framed } from '../../support/filters/framed.ts';
 function startShard() {
   const metadata = Object.assign(new ShardMetadata(id(1)), { loaded: true });
   const due: (() => void)[] = [];
-  const shard = { now: 0, jobs: 0, isPoolFull: false };
+  const shard = { now: 0, poolCalls: 0, isPoolFull: false };
   const layouts = new SchemaLayouts(metadata, {
     monotonic: () => shard.now,
     after: (_ms, then) => due.push(then),
-    run: (_job, _source, then) => due.push(() => then(shard.isPoolFull ? 'full' : null, `{"job":${++shard.jobs}}`)),
+    run: (_functionName, _source, then) =>
+      due.push(() => then(shard.isPoolFull ? 'full' : null, `{"call":${++shard.poolCalls}}`)),
   });
   const register = (): void => {
     const documents = { lastId: 1, schema: { schemaType: 'AVRO', schema: '"int"', references: [] } };
@@ -30,7 +31,7 @@ function startShard() {
   return { metadata, shard, layouts, register, step };
 }
 
-test('a message that arrives before its schema waits for it, and a full job pool only delays it', (t) => {
+test('a message that arrives before its schema waits for it, and a full thread pool only delays it', (t) => {
   const { shard, layouts, register, step } = startShard();
   const loaded: string[] = [];
   t.is(layouts.missingFor(framed(1)), 1);
@@ -43,9 +44,9 @@ test('a message that arrives before its schema waits for it, and a full job pool
   shard.isPoolFull = false;
   step();
   step();
-  t.deepEqual(loaded, ['{"job":2}', '{"job":2}']);
+  t.deepEqual(loaded, ['{"call":2}', '{"call":2}']);
   t.is(layouts.missingFor(framed(1)), null);
-  t.like(layouts.of(1), { job: 2 });
+  t.like(layouts.of(1), { call: 2 });
 });
 
 test('bytes that only look like a schema id are waited for once at most, unless the metadata may be stale', (t) => {

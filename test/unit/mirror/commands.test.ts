@@ -4,11 +4,11 @@ import { runTask, type Task, wait } from '../../../actors/messaging/task.ts';
 import { attempt, MirrorHost } from '../../../actors/mirror/host.ts';
 import { type Job, Jobs } from '../../../actors/mirror/manager/jobs.ts';
 import { World } from '../../../runtime/simulated/world.ts';
-import * as jobs from '../../../src/node/jobs.ts';
+import * as functions from '../../../src/node/pool-functions.ts';
 
 /** Runs a command that needs 2 s, for a client that stalls after the first response. Returns whether it took effect. */
 function takesEffect(stallMs: number): boolean {
-  const { clock, random } = new World({ seed: 1, jobs });
+  const { clock, random } = new World({ seed: 1, functions });
   const sleep = (ms: number): Task => wait((done) => clock.after(ms, done));
   const context = { random, monotonic: () => clock.monotonic() };
   const commands = new Jobs({ context, client: clock, sleep, spawn: MirrorHost.prototype.spawn } as never);

@@ -1,5 +1,5 @@
 /**
- * The CPU-heavy part of compaction, run in job threads on one piece of a segment at a time: building the offset map,
+ * The CPU-heavy part of compaction, run in pool threads on one piece of a segment at a time: building the offset map,
  * and filtering out superseded records. The partition actor does the I/O.
  *
  * Tombstones are removed in two passes (KIP-534). A batch gets a delete horizon once all its tombstones are in the
@@ -33,7 +33,7 @@ import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';
 import { type HashKey, keysMax, OffsetMap } from './offset-map.ts';
 import { type ErasureRule, emptySurvey, type Survey, sieve } from './sieve.ts';
 
-/** Functions supplied by the job thread. */
+/** Functions supplied by the pool thread. */
 export interface CompactionTools extends Codecs {
   readonly crc32c: Crc32c;
   readonly hash: HashKey;

@@ -1,4 +1,4 @@
-/** The cleaner's filter for erasure. It runs in a job thread, and also describes the records that remain. */
+/** The cleaner's filter for erasure. It runs in a pool thread, and also describes the records that remain. */
 import { parseReportId } from '../../../model/job.ts';
 import { headerText, PROPERTY } from '../../../model/properties.ts';
 import type { OpenBatch } from './batch-filter.ts';

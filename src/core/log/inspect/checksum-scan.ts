@@ -1,4 +1,4 @@
-/** Verifies part of a segment against its index entries. Runs in a job thread. */
+/** Verifies part of a segment against its index entries. Runs in a pool thread. */
 import type { Crc32c } from '../../../model/crc.ts';
 import { ENTRY_BYTES, mismatch, readEntry } from '../format/entry.ts';
 

@@ -23,7 +23,7 @@ export interface TimeFound {
   readonly timestamp: number;
 }
 
-/** Whether the lookup needs no decompression, and so no job thread. */
+/** Whether the lookup needs no decompression, and so no pool thread. */
 export function isOpenForTime(batch: Uint8Array): boolean {
   const attributes = readAttributes(batch);
   return codecOf(attributes) === 'none' || (attributes & LOG_APPEND_TIME_FLAG) !== 0;

@@ -1,4 +1,4 @@
-/** Removes the records that do not match a filter from fetched batches. Runs in a job thread. */
+/** Removes the records that do not match a filter from fetched batches. Runs in a pool thread. */
 
 import { readBaseOffset, readNextOffset, readRecordCount } from '../../../model/batch.ts';
 import type { Codecs } from '../../../model/batch-policy.ts';
@@ -13,7 +13,7 @@ import { type Layout, type LayoutOf, schemaIdOf } from '../../../model/values/la
 import { OpenBatch, rewriteBatch } from '../compaction/batch-filter.ts';
 import { type Opened, openBatches } from './open-batches.ts';
 
-export interface FilterJob {
+export interface FilterInput {
   /** At least one batch. */
   readonly bytes: Uint8Array;
   readonly filter: string;
@@ -29,12 +29,12 @@ export interface FilteredBatches {
 
 /**
  * The last batch stays even if it is empty, because its offset range moves the consumer past the skipped records.
- * If the job lacks layouts, it returns the ids of their schemas instead.
+ * If the pool call lacks layouts, it returns the ids of their schemas instead.
  */
-export function filterBatches(job: FilterJob, codecs: Codecs, crc32c: Crc32c): Result<FilteredBatches | number[]> {
-  const compiled = compileFilter(job.filter);
+export function filterBatches(input: FilterInput, codecs: Codecs, crc32c: Crc32c): Result<FilteredBatches | number[]> {
+  const compiled = compileFilter(input.filter);
   if (!compiled.ok) return compiled;
-  const texts = new Map(job.schemas?.layouts);
+  const texts = new Map(input.schemas?.layouts);
   const layouts = new Map<number, Layout | null>();
   const layoutOf: LayoutOf = (id) => {
     const text = texts.get(id);
@@ -47,10 +47,10 @@ export function filterBatches(job: FilterJob, codecs: Codecs, crc32c: Crc32c): R
     if (!filter.readsValue) return filter({ headers: records.sharedHeaders });
     const { value } = records;
     const id = schemaIdOf(value) ?? 0;
-    if (id > 0 && id <= (job.schemas?.idMax ?? 0) && !texts.has(id)) missing.add(id);
+    if (id > 0 && id <= (input.schemas?.idMax ?? 0) && !texts.has(id)) missing.add(id);
     return missing.size > 0 || filter({ headers: records.sharedHeaders, value }, layoutOf);
   };
-  const batches = Array.from(openBatches(job.bytes, codecs.decompress), (opened) =>
+  const batches = Array.from(openBatches(input.bytes, codecs.decompress), (opened) =>
     filterBatch(opened, isMatch, codecs, crc32c),
   );
   if (missing.size > 0) return ok([...missing]);

@@ -1,4 +1,4 @@
-/** Extracts the key index's entries from batches. Runs in a job thread, unless they are small. */
+/** Extracts the key index's entries from batches. Runs in a pool thread, unless they are small. */
 
 import { readCrc, readNextOffset, readRecordCount } from '../../../model/batch.ts';
 import { isControl } from '../../../model/control.ts';
@@ -16,7 +16,7 @@ export interface KeyEntries {
   readonly lastCrc: number;
 }
 
-/** A job ends after the batch that reaches this many keys. A single batch with more is indexed under {@link ANY_KEY}. */
+/** A pool call ends after the batch that reaches this many keys. A single batch with more is indexed under {@link ANY_KEY}. */
 const KEYS_MAX = 2 ** 17;
 
 const MESSAGE_ID = new TextEncoder().encode(PROPERTY.messageId);

@@ -1,4 +1,4 @@
-/** Decompresses the batches of a read, within the budget of one job. */
+/** Decompresses the batches of a read, within the budget of one pool call. */
 
 import { BATCH_HEADER_BYTES, batchesIn, codecOf, readAttributes } from '../../../model/batch.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../../../model/limits.ts';
@@ -10,7 +10,7 @@ export interface Opened {
   readonly body: Uint8Array | null;
 }
 
-const JOB_BYTES_MAX = 8 * MIB;
+const CALL_BYTES_MAX = 8 * MIB;
 
 /** Yields at least the first batch. */
 export function* openBatches(bytes: Uint8Array, decompress: Decompress): Generator<Opened> {
@@ -19,7 +19,7 @@ export function* openBatches(bytes: Uint8Array, decompress: Decompress): Generat
     const codec = codecOf(readAttributes(batch));
     const body = codec && decompress(codec, batch.subarray(BATCH_HEADER_BYTES), DECOMPRESSED_BYTES_MAX);
     yield { batch, body: body?.ok ? body.value : null };
-    total += body?.ok ? body.value.length : JOB_BYTES_MAX;
-    if (total >= JOB_BYTES_MAX) return;
+    total += body?.ok ? body.value.length : CALL_BYTES_MAX;
+    if (total >= CALL_BYTES_MAX) return;
   }
 }

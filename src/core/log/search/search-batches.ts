@@ -1,4 +1,4 @@
-/** Finds the committed records of a read that match a query. Runs in a job thread, unless the read is small. */
+/** Finds the committed records of a read that match a query. Runs in a pool thread, unless the read is small. */
 
 import { readNextOffset } from '../../../model/batch.ts';
 import { committedIn } from '../../../model/committed-batches.ts';
@@ -10,7 +10,7 @@ import { headerText, PROPERTY } from '../../../model/properties.ts';
 import { type Decompress, Records } from '../../../model/record.ts';
 import { openBatches } from './open-batches.ts';
 
-export interface SearchJob {
+export interface SearchInput {
   readonly bytes: Uint8Array;
   readonly aborted: Parameters<typeof committedIn>[1];
   /** A list stands for any of these `message-id`s. */
@@ -49,24 +49,24 @@ function hasAnyId(ids: readonly string[]): (record: Records) => boolean {
 }
 
 /** Records that cannot be decoded match nothing. */
-export function searchBatches(job: SearchJob, decompress: Decompress): Matches {
-  const isMatch = Array.isArray(job.query) ? hasAnyId(job.query) : compileQuery(job.query as MessageQuery);
-  const committed = new Set(Array.from(committedIn(job.bytes, job.aborted), (batch) => readNextOffset(batch)));
+export function searchBatches(input: SearchInput, decompress: Decompress): Matches {
+  const isMatch = Array.isArray(input.query) ? hasAnyId(input.query) : compileQuery(input.query as MessageQuery);
+  const committed = new Set(Array.from(committedIn(input.bytes, input.aborted), (batch) => readNextOffset(batch)));
   const matches: Match[] = [];
   let bytes = 0;
-  let next = job.from;
-  for (const { batch, body } of openBatches(job.bytes, decompress)) {
+  let next = input.from;
+  for (const { batch, body } of openBatches(input.bytes, decompress)) {
     next = readNextOffset(batch);
     if (body === null || !committed.has(readNextOffset(batch))) continue;
     const records = new Records(batch, body);
-    for (records.skipBefore(job.from); records.next(); ) {
-      if (job.to !== undefined && records.offset >= job.to) return { matches, bytes, next: records.offset };
+    for (records.skipBefore(input.from); records.next(); ) {
+      if (input.to !== undefined && records.offset >= input.to) return { matches, bytes, next: records.offset };
       if (!isMatch(records)) continue;
       const { offset, timestamp } = records;
       const headers = records.headers.map(({ key, value }) => ({ key, value: copyOf(value) }));
       matches.push({ offset, timestamp, key: copyOf(records.key), value: copyOf(records.value), headers });
       bytes += contentBytes(records);
-      if (matches.length >= job.countMax || bytes >= MATCHED_BYTES_MAX) return { matches, bytes, next: offset + 1 };
+      if (matches.length >= input.countMax || bytes >= MATCHED_BYTES_MAX) return { matches, bytes, next: offset + 1 };
     }
   }
   return { matches, bytes, next };

@@ -208,7 +208,7 @@ export class World {
   readonly counters = new Map<string, number>();
   readonly logged: string[] = [];
   readonly failures: string[] = [];
-  readonly jobs: { readonly job: string; finish(error: string | null, result?: unknown): void }[] = [];
+  readonly functions: { readonly functionName: string; finish(error: string | null, result?: unknown): void }[] = [];
   readonly shards: InProcessShards;
 
   constructor(tree: Tree, options: WorldOptions = {}) {
@@ -258,7 +258,7 @@ export class World {
           throw new Error('the test network does not support connect');
         },
       },
-      pool: { run: (job, _, done) => void this.jobs.push({ job, finish: done }) },
+      pool: { run: (functionName, _, done) => void this.functions.push({ functionName, finish: done }) },
       logger,
       counters: {
         add: (name, by) => void counters.set(name, (counters.get(name) ?? 0) + by),

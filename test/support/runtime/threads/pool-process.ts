@@ -3,7 +3,7 @@ import { closeSync } from 'node:fs';
 import { ThreadPool } from '../../../../runtime/threads/pool.ts';
 import { takeDescriptors } from '../descriptors.ts';
 
-const jobs = new URL('./pool-jobs.ts', import.meta.url).href;
+const functions = new URL('./pool-functions.ts', import.meta.url).href;
 const answers: (string | null)[] = [];
 
 function sum(threads: ThreadPool): Promise<void> {
@@ -16,7 +16,7 @@ function sum(threads: ThreadPool): Promise<void> {
 }
 
 for (let pool = 0; pool < 2; pool++) {
-  const threads = new ThreadPool({ jobs: { sum: jobs }, threadsMax: 1, queueMax: 16 });
+  const threads = new ThreadPool({ functions: { sum: functions }, threadsMax: 1, queueMax: 16 });
   const taken = takeDescriptors();
   await sum(threads);
   for (const descriptor of taken) closeSync(descriptor);

@@ -84,17 +84,17 @@ test('timers end with their incarnation', (t) => {
   );
 });
 
-test('a job result is delivered unless its actor has crashed', (t) => {
+test('a pool call result is delivered unless its actor has crashed', (t) => {
   const { world, heard: received, contexts, context, tell } = acting();
   context.run('sum', 1, (error, result) => ({ type: 'first', error, result }) as Message);
-  world.jobs.splice(0)[0]?.finish(null, 42);
+  world.functions.splice(0)[0]?.finish(null, 42);
   world.clock.settle();
   t.deepEqual(received, [{ type: 'first', error: null, result: 42 }]);
   context.run('sum', 1, () => ({ type: 'second' }));
   tell('boom');
   world.clock.advance(100);
-  t.is(contexts.length, 1, 'the job may still touch what it was given');
-  world.jobs.splice(0)[0]?.finish('failed');
+  t.is(contexts.length, 1, 'the pool call may still touch what it was given');
+  world.functions.splice(0)[0]?.finish('failed');
   world.clock.settle();
   t.is(contexts.length, 2);
   t.deepEqual(

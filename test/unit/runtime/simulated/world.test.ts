@@ -37,7 +37,11 @@ function keepTalking({ network, random, clock }: Ports): void {
 
 function traceOf(seed: number): string {
   const lines: string[] = [];
-  const world = new World({ seed, jobs: { double: (value: number) => value * 2 }, trace: (line) => lines.push(line) });
+  const world = new World({
+    seed,
+    functions: { double: (value: number) => value * 2 },
+    trace: (line) => lines.push(line),
+  });
   world
     .disk('a')
     .faults.add({ operations: ['write', 'sync'], probability: 0.05, effect: { kind: 'error', code: 'EIO' } });
@@ -65,7 +69,7 @@ test('equal seeds give equal traces and different seeds give different ones', (t
 });
 
 test('a crash cancels the callbacks of its own host only', (t) => {
-  const world = new World({ seed: 1, jobs: { none: () => null } });
+  const world = new World({ seed: 1, functions: { none: () => null } });
   const [crashing, staying] = [world.ports('a'), world.ports('b')];
   const events: string[] = [];
   for (const [name, ports] of [
@@ -87,7 +91,7 @@ test('a crash cancels the callbacks of its own host only', (t) => {
 });
 
 test('killing a thread does not affect its host, disk or sibling threads', (t) => {
-  const world = new World({ seed: 1, jobs: { none: () => null } });
+  const world = new World({ seed: 1, functions: { none: () => null } });
   const [ending, staying] = [world.ports('a'), world.ports('a')];
   const events: string[] = [];
   const remote: SocketHandlers = { data() {}, closed: (reason) => events.push(`other side: ${reason}`) };
@@ -149,13 +153,13 @@ test('a forked generator is independent of its parent', (t) => {
   );
 });
 
-test('simulated jobs return cloned results or their error', (t) => {
+test('simulated pool calls return cloned results or their error', (t) => {
   const world = new World({ seed: 1 });
   const seen: number[][] = [];
   const pool = new SimulatedPool({
     clock: world.clock,
     random: world.random,
-    jobs: {
+    functions: {
       keep: (list: number[]) => {
         seen.push(list);
         return list;
@@ -174,6 +178,6 @@ test('simulated jobs return cloned results or their error', (t) => {
   world.clock.advance(100);
   t.is(results.length, 3);
   t.deepEqual(results.find(Array.isArray), [null, [1, 2]]);
-  t.true(results.includes('no reason') && results.includes('no job is named __proto__'));
+  t.true(results.includes('no reason') && results.includes('no pool function is named __proto__'));
   t.not((results.find(Array.isArray) as unknown[])[1], seen[0]);
 });

@@ -1,4 +1,4 @@
-/** Jobs that the pool's tests run in its threads. */
+/** Pool calls that the pool's tests run in its threads. */
 import { threadId } from 'node:worker_threads';
 
 export function sum(numbers: readonly number[]): number {

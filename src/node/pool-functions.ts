@@ -1,5 +1,5 @@
 /**
- * Entry point of the job threads. Exports each CPU-heavy job and supplies the checksum, hash and codecs that src/core/log
+ * Entry point of the pool threads. Exports each CPU-heavy function and supplies the checksum, hash and codecs that src/core/log
  * may not import.
  */
 
@@ -22,10 +22,10 @@ import {
 } from '../core/log/compaction/cleaner.ts';
 import { type ScanPiece, scanPiece } from '../core/log/inspect/checksum-scan.ts';
 import { firstOfTime, type TimeFound, type TimePiece } from '../core/log/partition/time-in-batch.ts';
-import { type FilteredBatches, type FilterJob, filterBatches } from '../core/log/search/filter-batches.ts';
+import { type FilteredBatches, type FilterInput, filterBatches } from '../core/log/search/filter-batches.ts';
 import { type KeyEntries, keyEntries } from '../core/log/search/key-entries.ts';
 import { encodeRun, type RunSources } from '../core/log/search/key-run.ts';
-import { type Matches, type SearchJob, searchBatches } from '../core/log/search/search-batches.ts';
+import { type Matches, type SearchInput, searchBatches } from '../core/log/search/search-batches.ts';
 import { digestsOf, type RecordDigests } from '../core/mirror/digests.ts';
 import { type SchemaIdSearch, schemaIdsIn } from '../core/mirror/schema-ids.ts';
 import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from '../model/batch-policy.ts';
@@ -34,7 +34,7 @@ import { MIB } from '../model/limits.ts';
 import { type AuditResult, auditBatches } from '../model/timestamp-audit.ts';
 import type { TypedSource } from '../schemas/registry.ts';
 
-// Lets the next job thread skip compilation, which takes tens of MiB when the sources are TypeScript.
+// Lets the next pool thread skip compilation, which takes tens of MiB when the sources are TypeScript.
 if (!isMainThread) module.flushCompileCache?.();
 
 /**
@@ -43,7 +43,7 @@ if (!isMainThread) module.flushCompileCache?.();
 const GC_THRESHOLD_BYTES = 8 * MIB;
 let allocatedBytes = 0;
 
-/** Frees large decompressed buffers before the next batch and at the end of a job. */
+/** Frees large decompressed buffers before the next batch and at the end of a pool call. */
 function collectIfNeeded(): void {
   if (allocatedBytes < GC_THRESHOLD_BYTES) return;
   allocatedBytes = 0;
@@ -105,8 +105,8 @@ export function decompressBatches(bytes: Uint8Array): BatchBodies {
 }
 
 /** Applies a consumer's filter to the batches of a read. */
-export function filterFetched(job: FilterJob): Result<FilteredBatches | number[]> {
-  return afterCollecting(filterBatches(job, tools, crc32c));
+export function filterFetched(input: FilterInput): Result<FilteredBatches | number[]> {
+  return afterCollecting(filterBatches(input, tools, crc32c));
 }
 
 /** Returns a registered schema's layout as JSON, which is `null` if the schema cannot be parsed. */
@@ -129,8 +129,8 @@ export function findSchemaIds(search: SchemaIdSearch): number[][] {
   return afterCollecting(schemaIdsIn(search, tools.decompress, crc32c));
 }
 
-export function findRecords(job: SearchJob): Matches {
-  return afterCollecting(searchBatches(job, tools.decompress));
+export function findRecords(input: SearchInput): Matches {
+  return afterCollecting(searchBatches(input, tools.decompress));
 }
 
 export function indexKeys(bytes: Uint8Array): KeyEntries {

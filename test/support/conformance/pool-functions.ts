@@ -1,4 +1,4 @@
-/** Jobs for the pool conformance suite. */
+/** Pool calls for the pool conformance suite. */
 export function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0);
 }
