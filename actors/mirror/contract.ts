@@ -22,7 +22,7 @@ export type MirrorsRequest =
       readonly ask: MirrorRequest;
       readonly runAs?: Principal | undefined;
     }
-  /** Puts the consumers of a backup's topics in place. → `mirrored`, with a job if it takes long, or `refused` */
+  /** Puts the consumers of a backup's topics in place. → `mirrored`, with a `job` if it takes long, or `refused` */
   | { readonly type: 'restore'; readonly request: number; readonly backup: string; readonly step: ConsumersStep }
   /** From a fetcher that has had a new connection for `ageMs`, and waits to use it. → `sourceChecked` or `refused` */
   | { readonly type: 'checkSource'; readonly request: number; readonly mirror: string; readonly ageMs: number }

@@ -24,8 +24,8 @@ import { type CheckResponse, MIRRORS_HOME, type MirrorsRequest, type MirrorsResp
 import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools, refusal } from './host.ts';
 import { alterMirror, checkDeletion, deleteMirror, planMirror, resumeMirror, setState } from './manager/definitions.ts';
 import { deletionImpact, reversalImpact } from './manager/impact.ts';
-import { type Job, Jobs } from './manager/jobs.ts';
 import { checkPlan, previewPromotion, promote } from './manager/promotion.ts';
+import { type Run, Runs } from './manager/runs.ts';
 import { emitMetrics, statusOf, summaryOf } from './manager/status.ts';
 import { MirrorSync } from './manager/sync.ts';
 import { isRetryable, retrying } from './manager/verification.ts';
@@ -51,14 +51,14 @@ type Command = { [A in MirrorAction]: { readonly action: A; readonly options: Mi
 
 class Mirrors implements Actor {
   readonly #host: MirrorHost;
-  readonly #jobs: Jobs;
+  readonly #runs: Runs;
   readonly #restores: Restores;
   /** By the mirror's id. Empty on the other nodes. */
   readonly #syncs = new Map<string, MirrorSync>();
 
   constructor(context: Context, init: MirrorInit, tools: MirrorTools) {
     this.#host = new MirrorHost(context, init, tools, () => this.#reconcile());
-    this.#jobs = new Jobs(this.#host);
+    this.#runs = new Runs(this.#host);
     this.#restores = new Restores(this.#host);
   }
 
@@ -84,7 +84,7 @@ class Mirrors implements Actor {
 
   *#restore({ backup, step }: MirrorsRequest & { type: 'restore' }): Task<MirrorReply> {
     yield* this.#awaitLeadership();
-    return yield* this.#jobs.start(() => this.#restores.run(backup, step));
+    return yield* this.#runs.start(() => this.#restores.run(backup, step));
   }
 
   *#awaitLeadership(): Task {
@@ -152,7 +152,7 @@ class Mirrors implements Actor {
 
   *#serve({ action, name, options: json, job = '' }: MirrorRequest, runAs: Principal | undefined): Task<MirrorReply> {
     const host = this.#host;
-    if (action === 'wait') return yield* this.#jobs.wait(job);
+    if (action === 'wait') return yield* this.#runs.wait(job);
     const options = parseMirrorOptions(action, json);
     const invalid = options.ok ? (action === 'list' ? null : checkMirrorName(name)) : options.fault;
     if (invalid !== null) throw new MirrorError(invalid);
@@ -160,7 +160,7 @@ class Mirrors implements Actor {
     const command = { action, options: options.ok && options.value } as Command;
     const reply = (result: unknown): MirrorReply => ({ call: 'mirror', result: JSON.stringify(result) });
     if (action === 'status') return reply(yield* this.#status(name));
-    if (action !== 'list') return yield* this.#jobs.start((started) => this.#run(started, name, command, runAs));
+    if (action !== 'list') return yield* this.#runs.start((started) => this.#run(started, name, command, runAs));
     this.#reconcile();
     return reply([...this.#syncs.values()].map((sync) => summaryOf(host, sync)));
   }
@@ -171,45 +171,45 @@ class Mirrors implements Actor {
     return statusOf(this.#host, sync);
   }
 
-  *#run(job: Job, name: string, { action, options }: Command, runAs: Principal | undefined): Task<unknown> {
+  *#run(run: Run, name: string, { action, options }: Command, runAs: Principal | undefined): Task<unknown> {
     const host = this.#host;
-    if (action === 'reverse') return yield* this.#reverse(job, name, options, runAs);
+    if (action === 'reverse') return yield* this.#reverse(run, name, options, runAs);
     if (action === 'create') {
-      yield* (yield* planMirror(host, job, name, options, { reverses: false, runAs })).create();
-      return yield* this.#begin(job, this.#syncOf(name));
+      yield* (yield* planMirror(host, run, name, options, { reverses: false, runAs })).create();
+      return yield* this.#begin(run, this.#syncOf(name));
     }
     const sync = this.#syncOf(name);
-    if (action === 'verify') return yield* verifyMirror(host, job, sync, options);
-    if (action === 'promote') return yield* this.#promote(job, sync, options);
-    if (action === 'resume') return yield* this.#resume(job, sync, options);
-    if (action === 'delete') return yield* this.#delete(job, sync, options);
+    if (action === 'verify') return yield* verifyMirror(host, run, sync, options);
+    if (action === 'promote') return yield* this.#promote(run, sync, options);
+    if (action === 'resume') return yield* this.#resume(run, sync, options);
+    if (action === 'delete') return yield* this.#delete(run, sync, options);
     if (action === 'alter')
-      yield* alterMirror(host, job, { ...sync.mirror, runAs: runAs ?? sync.mirror.runAs }, options);
+      yield* alterMirror(host, run, { ...sync.mirror, runAs: runAs ?? sync.mirror.runAs }, options);
     else yield* setState(host, sync.mirror, 'paused');
     return yield* this.#status(name);
   }
 
-  *#promote(job: Job, sync: MirrorSync, options: MirrorOptions['promote']): Task<MirrorResults['promote']> {
+  *#promote(run: Run, sync: MirrorSync, options: MirrorOptions['promote']): Task<MirrorResults['promote']> {
     const host = this.#host;
-    if (options.trial) return yield* sync.reversal.exclusively(rehearse(host, job, sync, options.dryRun));
+    if (options.trial) return yield* sync.reversal.exclusively(rehearse(host, run, sync, options.dryRun));
     checkNoRehearsal(sync.mirror);
     if (options.force && !options.topics && frozenOf(host, sync.mirror).length > 0)
-      return yield* promoteFrozen(host, job, sync, options);
-    return yield* (options.dryRun ? previewPromotion : promote)(host, job, sync, options);
+      return yield* promoteFrozen(host, run, sync, options);
+    return yield* (options.dryRun ? previewPromotion : promote)(host, run, sync, options);
   }
 
-  *#resume(job: Job, sync: MirrorSync, options: MirrorOptions['resume']): Task<MirrorStatus> {
+  *#resume(run: Run, sync: MirrorSync, options: MirrorOptions['resume']): Task<MirrorStatus> {
     const host = this.#host;
     const { name, rehearsal } = sync.mirror;
     if (options.rewind) {
       checkNoRehearsal(sync.mirror);
-      const impact = yield* rewind(host, job, sync, options);
-      return { ...(yield* options.dryRun ? this.#status(name) : this.#begin(job, sync)), impact };
+      const impact = yield* rewind(host, run, sync, options);
+      return { ...(yield* options.dryRun ? this.#status(name) : this.#begin(run, sync)), impact };
     }
     const ended = rehearsal && { impact: yield* rehearsalImpact(host, sync.mirror) };
     if (options.dryRun) return { ...(yield* this.#status(name)), impact: NO_IMPACT, ...ended };
     if (rehearsal !== undefined) {
-      yield* job.commit();
+      yield* run.commit();
       // After a restart, the topics that the interrupted attempt has replaced may still be on their way out.
       const mayRetry = (error: MirrorError): boolean => isRetryable(error) || error.fault.code === 'UNKNOWN_PARTITION';
       yield* sync.reversal.exclusively(retrying(host, () => endRehearsal(host, sync), mayRetry));
@@ -220,7 +220,7 @@ class Mirrors implements Actor {
 
   /** With `discard`, it also continues a reverse that has stopped because it would destroy messages. */
   *#reverse(
-    job: Job,
+    run: Run,
     name: string,
     { dryRun, ...spec }: MirrorOptions['reverse'],
     runAs: Principal | undefined,
@@ -234,10 +234,10 @@ class Mirrors implements Actor {
       const impact = { ...NO_IMPACT, notes };
       if (dryRun) return { impact };
       const { skipSchemas: _, ...change } = spec;
-      yield* alterMirror(host, job, { ...begun, runAs: runAs ?? begun.runAs }, change);
-      return { ...(yield* this.#begin(job, this.#syncOf(name))), impact };
+      yield* alterMirror(host, run, { ...begun, runAs: runAs ?? begun.runAs }, change);
+      return { ...(yield* this.#begin(run, this.#syncOf(name))), impact };
     }
-    const { reversals, notes, create } = yield* planMirror(host, job, name, spec, { reverses: true, runAs });
+    const { reversals, notes, create } = yield* planMirror(host, run, name, spec, { reverses: true, runAs });
     yield* checkReplaceable(
       host,
       reversals.map(({ topic }) => topic),
@@ -253,13 +253,13 @@ class Mirrors implements Actor {
     );
     if (dryRun) return { impact };
     yield* create();
-    return { ...(yield* this.#begin(job, this.#syncOf(name))), impact };
+    return { ...(yield* this.#begin(run, this.#syncOf(name))), impact };
   }
 
   /** Waits until the topics exist, and those of a reverse have been replaced. Both go on without a client. */
-  *#begin(job: Job, sync: MirrorSync): Task<MirrorStatus> {
+  *#begin(run: Run, sync: MirrorSync): Task<MirrorStatus> {
     const host = this.#host;
-    job.proceed('the mirror exists, and is creating its topics');
+    run.proceed('the mirror exists, and is creating its topics');
     yield* sync.copySchemas();
     const round = host.spawn(sync.round());
     while ((yield* round(FIRST_ROUND_WAIT_MS)) === undefined) if (sync.findings.has('topics')) break;
@@ -271,7 +271,7 @@ class Mirrors implements Actor {
       const topic = topics.find(({ state }) => state === 'reversing')?.topic;
       if (topic === undefined) break;
       if (sync.reversal.refusedLosses !== null && !sync.mirror.discard) throw sync.reversal.refusedLosses;
-      job.proceed(`replacing ${topic}: ${problems[0]?.message ?? sync.reversal.doing}`);
+      run.proceed(`replacing ${topic}: ${problems[0]?.message ?? sync.reversal.doing}`);
       yield* host.sleep(REVERSE_CHECK_MS);
       this.#syncOf(name);
     }
@@ -282,11 +282,11 @@ class Mirrors implements Actor {
   }
 
   /** Topics that are kept get the copied state, as in a forced promotion. */
-  *#delete(job: Job, sync: MirrorSync, options: MirrorOptions['delete']): Task<MirrorResults['delete']> {
+  *#delete(run: Run, sync: MirrorSync, options: MirrorOptions['delete']): Task<MirrorResults['delete']> {
     checkNoRehearsal(sync.mirror);
     const names = checkDeletion(this.#host, sync.mirror, options);
     if (!options.dryRun && frozenOf(this.#host, sync.mirror).length > 0) {
-      yield* job.commit();
+      yield* run.commit();
       yield* endReplacement(this.#host, sync);
     }
     const adopts = options.topics === 'keep' && !options.discard;
@@ -302,7 +302,7 @@ class Mirrors implements Actor {
     if (kept.length > 0) {
       const plan = yield* sync.preview(null);
       checkPlan(plan, false, GIVE_UP);
-      yield* job.commit();
+      yield* run.commit();
       yield* skipSchemaIds(this.#host, sync.mirror);
       yield* sync.promote(null, plan);
     }

@@ -16,9 +16,9 @@ import { existsText, restoredBefore } from '../model/restored-topics.ts';
 import { quoteShort } from '../model/text.ts';
 import { isCompacted, type Topic } from '../model/topic.ts';
 import type { BackedUpQueue } from './contents.ts';
-import { call } from './job.ts';
 import { type Consumer, keyOf, repeatsOf } from './repeats.ts';
 import { groupOfState, holdsChangesFor, planRewind, type Rewind, rewoundGroups } from './rewind.ts';
+import { call } from './run.ts';
 import { checkRetention, namesOf, offsetsOf, type Restore, refusal, repeatedFor } from './selective.ts';
 
 const TOPICS_PER_REQUEST = 100;
@@ -175,12 +175,12 @@ export class ConsumerPlan {
   // ---- queues
 
   async #decideQueue(queue: BackedUpQueue, isNamed: boolean): Promise<void> {
-    const { job } = this.#restore;
+    const { run } = this.#restore;
     const { name, isIndexed } = queue;
     const topics = this.#topicsOf(queue);
     const isDone = topics.some((topic) => this.standingOf(topic) === 'pending');
     if (isNamed ? isDone : !topics.some(({ id }) => this.filled.has(id))) return;
-    const { queues: parts } = await call(job, { call: 'listQueues', name });
+    const { queues: parts } = await call(run, { call: 'listQueues', name });
     const rivals = parts.filter((part) => isIndexed || !('topic' in part.queue));
     const consumed = new Set(rivals.flatMap((part) => ('topic' in part.queue ? part.queue.topic : part.bindings)));
     const replaced = namesOf(topics.filter(({ id }) => isNamed || this.filled.has(id)));
@@ -199,12 +199,12 @@ export class ConsumerPlan {
   }
 
   async #restoreWhole(queue: BackedUpQueue, topics: readonly Topic[]): Promise<void> {
-    const { backup, cluster, job } = this.#restore;
+    const { backup, cluster, run } = this.#restore;
     const { name, unfinished, lowest } = queue;
     this.wholeQueues.push(queue);
     for (const topic of topics.filter(({ id }) => !this.filled.has(id))) {
       const live = this.stayingFor(topic);
-      const begins = live && (await offsetsOf(job, live, 'begin'));
+      const begins = live && (await offsetsOf(run, live, 'begin'));
       const deleted = topic.partitions.reduce((sum, log, index) => {
         const { begin, end } = backup.spanOf(log);
         return sum + Math.max(0, Math.min(end, begins?.[index] ?? end) - Math.max(begin, lowest.get(log) ?? end));
@@ -248,7 +248,7 @@ export class ConsumerPlan {
   }
 
   async #assess(): Promise<void> {
-    const { backup, cluster, job } = this.#restore;
+    const { backup, cluster, run } = this.#restore;
     const filled = [...this.filled.values()].filter(({ name }) => groupOfState(name) === undefined);
     const topics = new Set([...filled, ...this.wholeQueues.flatMap((queue) => this.#topicsOf(queue))]);
     const continuing = new Map([...topics].map((topic) => [topic.id, this.#continuingIn(topic)]));
@@ -264,7 +264,7 @@ export class ConsumerPlan {
       this.#consequences.add('Messages that were finished after the backup are delivered again.');
     const continues = (consumer: Consumer, { id }: Topic): boolean =>
       consumer.name === '' || (continuing.get(id)?.some((one) => keyOf(one) === keyOf(consumer)) ?? false);
-    const { repeats } = await repeatsOf(backup, cluster, job, filled, continues);
+    const { repeats } = await repeatsOf(backup, cluster, run, filled, continues);
     this.#repeated.push(...repeats);
     for (const one of foldDependents(repeats))
       this.#consequences.add(`No position is restored for ${consumerText(one)}, which starts as in a new topic.`);
@@ -272,7 +272,7 @@ export class ConsumerPlan {
   }
 
   async #assessTopic(topic: Topic): Promise<void> {
-    const { backup, cluster, job } = this.#restore;
+    const { backup, cluster, run } = this.#restore;
     const { id, name } = topic;
     const { delayed = 0, repeats = 0 } = backup.schedules.get(id) ?? {};
     if (delayed + repeats > 0)
@@ -287,12 +287,12 @@ export class ConsumerPlan {
       );
     const newer = cluster.topics.get(name);
     if (newer === undefined) return;
-    const sum = async (at: 'begin' | 'end') => (await offsetsOf(job, newer, at)).reduce((all, one) => all + one, 0);
+    const sum = async (at: 'begin' | 'end') => (await offsetsOf(run, newer, at)).reduce((all, one) => all + one, 0);
     const count = (await sum('end')) - (await sum('begin'));
     this.#consequences.add(
       `Topic ${name} was created again after the backup. Its ${messagesText(count)} follow the restored ones, at new offsets.`,
     );
-    const { dependents } = await call(job, { call: 'dependents', of: 'topic', name });
+    const { dependents } = await call(run, { call: 'dependents', of: 'topic', name });
     for (const one of dependents.filter(handlesMessages)) {
       const finished = count * (one.consumers ?? 1) - one.unconsumed;
       if (finished > 0) this.#repeated.push({ ...one, unconsumed: finished });

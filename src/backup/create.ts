@@ -15,8 +15,8 @@ import { quoteShort } from '../model/text.ts';
 import { isCompacted, isInternal, type Topic } from '../model/topic.ts';
 import type { Cut, ReadLogReply } from '../requests/backups.ts';
 import { sha256 } from './cipher.ts';
-import { call, inParallel, type Job, pause } from './job.ts';
 import { BACKUP_FORMAT, type BackedUpLog, type Manifest, objectsOf, type Piece, sizeOf } from './manifest.ts';
+import { call, inParallel, pause, type Run } from './run.ts';
 import type { Target } from './target.ts';
 import { Uploads } from './uploads.ts';
 import { mirrorsIn, topicsOf } from './verify.ts';
@@ -55,8 +55,8 @@ export interface CreateOptions {
   readonly exclude?: readonly string[] | undefined;
 }
 
-export async function createBackup(target: Target, job: Job, options: CreateOptions = {}): Promise<Created> {
-  const { progress, signal } = job;
+export async function createBackup(target: Target, run: Run, options: CreateOptions = {}): Promise<Created> {
+  const { progress, signal } = run;
   const newest = await target.newest(({ state }) => state === 'complete');
   const previous = newest?.state === 'complete' ? newest.manifest : undefined;
   const objects = previous === undefined ? [] : objectsOf(previous);
@@ -70,16 +70,16 @@ export async function createBackup(target: Target, job: Job, options: CreateOpti
   progress.begin('taking a consistent cut');
   const id = nextId(await target.ids());
   const tell = async (action: 'renew' | 'succeeded' | 'end', timeoutMs: number): Promise<boolean> => {
-    const limited = { ...job, timeoutMs, signal: AbortSignal.timeout(timeoutMs) };
+    const limited = { ...run, timeoutMs, signal: AbortSignal.timeout(timeoutMs) };
     return (await Promise.allSettled([call(limited, { call: 'backup', action, id })]))[0].status === 'fulfilled';
   };
-  await call(job, { call: 'backup', action: 'begin', id });
+  await call(run, { call: 'backup', action: 'begin', id });
   // On a slow link, one upload can outlast the pin. If it lapses anyway, the next read fails.
   const renewal = setInterval(() => void tell('renew', RENEW_MS), RENEW_MS);
   try {
     await uploads.start(id);
     const lost = objects.filter((object) => !uploads.isIntact(object)).length;
-    const created = await new Creation(uploads, job, id, previous, options).run(target.cipher.keyId !== null);
+    const created = await new Creation(uploads, run, id, previous, options).run(target.cipher.keyId !== null);
     await uploads.confirm(created.manifest);
     await target.finish(created.manifest);
     const notes = [...uploads.notes, ...created.notes];
@@ -87,7 +87,7 @@ export async function createBackup(target: Target, job: Job, options: CreateOpti
       notes.unshift(
         `backup ${previous?.id} had archived, missing or damaged objects (${lost}); this backup does not depend on them`,
       );
-    if (supports(created.manifest, 'backupAge') && !(await tell('succeeded', job.timeoutMs)))
+    if (supports(created.manifest, 'backupAge') && !(await tell('succeeded', run.timeoutMs)))
       notes.push('the cluster could not record this backup, so its metric shows the age of an earlier one');
     return { ...created, notes };
   } finally {
@@ -98,7 +98,7 @@ export async function createBackup(target: Target, job: Job, options: CreateOpti
 
 class Creation {
   readonly #uploads: Uploads;
-  readonly #job: Job;
+  readonly #run: Run;
   readonly #id: string;
   readonly #previous: Manifest | undefined;
   readonly #options: CreateOptions;
@@ -106,17 +106,17 @@ class Creation {
   readonly #deleted = new Set<number>();
   #isIncremental = false;
 
-  constructor(uploads: Uploads, job: Job, id: string, previous: Manifest | undefined, options: CreateOptions) {
+  constructor(uploads: Uploads, run: Run, id: string, previous: Manifest | undefined, options: CreateOptions) {
     this.#uploads = uploads;
-    this.#job = job;
+    this.#run = run;
     this.#id = id;
     this.#previous = previous;
     this.#options = options;
   }
 
   async run(isEncrypted: boolean): Promise<Created> {
-    const job = this.#job;
-    const { bytes } = await call(job, { call: 'backup', action: 'cut', id: this.#id });
+    const run = this.#run;
+    const { bytes } = await call(run, { call: 'backup', action: 'cut', id: this.#id });
     const createdAt = Date.now();
     const cut: Cut = JSON.parse(new TextDecoder().decode(bytes));
     const topics = new Map(topicsOf(cut.metadata as PortableRecord[]).map((topic) => [topic.id, topic]));
@@ -128,13 +128,13 @@ class Creation {
       eraseWithinMsOf({ topic: (name) => byName.get(name) }, topics.get(topic)) !== undefined;
     const excluded = this.#exclude(topics);
     const included = cut.logs.filter(({ topic }) => topic === 0 || topics.has(topic));
-    job.progress.begin(
+    run.progress.begin(
       'copying',
       included.reduce((sum, { begin, end }) => sum + end - begin, 0),
     );
-    const logs = await inParallel(included, job.signal, (log, signal) =>
+    const logs = await inParallel(included, run.signal, (log, signal) =>
       this.#copyUnlessDeleted(
-        { ...job, signal },
+        { ...run, signal },
         log,
         topics.get(log.topic),
         isErased(log) ? undefined : earlier.get(log.log),
@@ -179,9 +179,9 @@ class Creation {
     return all.flatMap(({ id, name }) => (topics.has(id) ? [] : name));
   }
 
-  async #copyUnlessDeleted(job: Job, log: CutLog, topic?: Topic, earlier?: BackedUpLog): Promise<BackedUpLog | null> {
+  async #copyUnlessDeleted(run: Run, log: CutLog, topic?: Topic, earlier?: BackedUpLog): Promise<BackedUpLog | null> {
     try {
-      return await this.#copy(job, log, topic, earlier);
+      return await this.#copy(run, log, topic, earlier);
     } catch (error) {
       if (!(error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC')) throw error;
       this.#deleted.add(log.topic);
@@ -189,47 +189,47 @@ class Creation {
     }
   }
 
-  #read(job: Job, { topic, log }: CutLog, offset: number, bytesMax = MIB): Promise<ReadLogReply> {
-    return call(job, { call: 'readLog', id: this.#id, topic, log, offset: brand(offset), bytesMax });
+  #read(run: Run, { topic, log }: CutLog, offset: number, bytesMax = MIB): Promise<ReadLogReply> {
+    return call(run, { call: 'readLog', id: this.#id, topic, log, offset: brand(offset), bytesMax });
   }
 
   /**
    * The pieces of the previous backup that are still part of the log. Compaction rewrites the past, and may have done so
    * under other settings. A log that has lost records and reused their offsets no longer has the same last batch.
    */
-  async #reusable(job: Job, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<Piece[]> {
+  async #reusable(run: Run, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<Piece[]> {
     if (earlier?.last === undefined || earlier.version !== (topic?.version ?? 0)) return [];
     // Without new records, compaction has removed only what later records of the earlier copy supersede.
     const isIdle = earlier.end === log.end && earlier.pieces.every((piece) => this.#uploads.canShare(piece));
     if (topic && isCompacted(topic.settings) && (!isIdle || this.#options.recheck)) return [];
     if (earlier.begin > log.begin) return [];
     if (earlier.end > log.end || earlier.end <= log.begin) return [];
-    const [last] = batchesIn((await this.#read(job, log, Math.max(earlier.last.offset, log.begin), 1)).bytes);
+    const [last] = batchesIn((await this.#read(run, log, Math.max(earlier.last.offset, log.begin), 1)).bytes);
     if (last === undefined || sha256(last) !== earlier.last.hash) return [];
     const pieces = earlier.pieces.filter(({ end }) => end > log.begin);
     const lost = pieces.findIndex((piece) => !this.#uploads.canShare(piece));
     return lost < 0 ? pieces : pieces.slice(0, lost);
   }
 
-  async #copy(job: Job, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<BackedUpLog> {
+  async #copy(run: Run, log: CutLog, topic: Topic | undefined, earlier: BackedUpLog | undefined): Promise<BackedUpLog> {
     const name = topic ? `partition ${topic.partitions.indexOf(log.log)} of ${topic.name}` : `internal log ${log.log}`;
-    const copy = new LogCopy(this.#uploads, log, await this.#reusable(job, log, topic, earlier), earlier);
+    const copy = new LogCopy(this.#uploads, log, await this.#reusable(run, log, topic, earlier), earlier);
     this.#isIncremental ||= copy.next > log.begin;
     let [counted, movedAt] = [log.begin, performance.now()];
     while (copy.next < log.end) {
       const before = copy.next;
-      const { begin, bytes } = await this.#read(job, log, before);
+      const { begin, bytes } = await this.#read(run, log, before);
       if (begin <= before) await copy.add(bytes);
       else if (topic === undefined) throw new Error(`${name} was trimmed during the backup; repeat the backup`);
       else copy.startOver(begin);
-      job.progress.done += copy.uploaded - counted;
+      run.progress.done += copy.uploaded - counted;
       counted = copy.uploaded;
       if (copy.next > before) movedAt = performance.now();
-      else if (performance.now() - movedAt < job.timeoutMs) await pause(job);
+      else if (performance.now() - movedAt < run.timeoutMs) await pause(run);
       else throw new Error(`${name} has lost offset ${before} during the backup; repeat the backup`);
     }
     const copied = await copy.finish(topic?.version ?? 0);
-    job.progress.done += log.end - counted;
+    run.progress.done += log.end - counted;
     if (copied.begin > log.begin)
       this.#notes.push(
         `${name}: starts at offset ${copied.begin}, because earlier records were deleted during the backup`,

@@ -2,8 +2,9 @@
  * Removes old backups, and then the objects that no backup needs. It takes no lock: a backup announces itself before it
  * reads the lists of condemned objects, and a prune stores its list before it looks for backups, so one sees the other.
  */
-import { inParallel, type Job } from './job.ts';
+
 import { nameOf, objectsOf, sizeOf } from './manifest.ts';
+import { inParallel, type Run } from './run.ts';
 import { type Origin, originOf, seriesOf } from './series.ts';
 import { isListed, type Listed, type Target } from './target.ts';
 
@@ -27,15 +28,15 @@ export interface Pruned {
   readonly notes: readonly string[];
 }
 
-type LocalJob = Pick<Job, 'progress' | 'signal'>;
+type LocalRun = Pick<Run, 'progress' | 'signal'>;
 
-export async function pruneBackups(target: Target, job: LocalJob, options: PruneOptions): Promise<Pruned> {
-  job.progress.begin('reading the manifests');
+export async function pruneBackups(target: Target, run: LocalRun, options: PruneOptions): Promise<Pruned> {
+  run.progress.begin('reading the manifests');
   const { expired, abandoned, notes } = await select(target, options);
   const removed = [...expired];
   for (const id of abandoned) if (options.dryRun || (await target.abandon(id))) removed.push(id);
   if (!options.dryRun) for (const id of expired) await target.remove(id);
-  const { freedBytes, obstacle } = await collect(target, job, options.dryRun ? removed : null);
+  const { freedBytes, obstacle } = await collect(target, run, options.dryRun ? removed : null);
   if (!options.dryRun && obstacle?.state !== 'unfinished') await target.deleteTemporaries();
   if (obstacle?.state === 'damaged')
     notes.push(`no space is freed while the damaged backup ${obstacle.id} is among the newest`);
@@ -85,7 +86,7 @@ async function select(target: Target, { keep, cluster, unfinished }: PruneOption
 }
 
 /** @param pretended for a dry run, the backups that count as removed. */
-async function collect(target: Target, { progress, signal }: LocalJob, pretended: readonly string[] | null) {
+async function collect(target: Target, { progress, signal }: LocalRun, pretended: readonly string[] | null) {
   const garbage = await target.objects();
   const seen = new Set(pretended);
   /** Returns a backup whose needs are unknown, if there is one. */

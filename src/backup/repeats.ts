@@ -13,7 +13,7 @@ import { definitionOf } from '../model/named-queue.ts';
 import type { Topic } from '../model/topic.ts';
 import type { DependentsRequest } from '../requests/dependents.ts';
 import type { Contents } from './contents.ts';
-import { call, type Job, pause } from './job.ts';
+import { call, pause, type Run } from './run.ts';
 
 export interface Cluster {
   /** The backup was made of this cluster. */
@@ -35,7 +35,7 @@ export type Consumer = Pick<Dependent, 'kind' | 'name' | 'consumers'>;
 export async function repeatsOf(
   backup: Contents,
   cluster: Cluster,
-  job: Job,
+  run: Run,
   restored: readonly Topic[],
   continues: (consumer: Consumer, source: Topic) => boolean = () => false,
 ): Promise<{ readonly repeats: Dependent[]; readonly notes: string[] }> {
@@ -47,7 +47,7 @@ export async function repeatsOf(
     const unconsumed = backup.offsetsIn(source);
     if (unconsumed === 0) continue;
     const owner = components.ownerOfTopic(source.name);
-    for (const consumer of await repeatingConsumers(job, backup, cluster, source, name)) {
+    for (const consumer of await repeatingConsumers(run, backup, cluster, source, name)) {
       if (continues(consumer, source)) continue;
       if (owner === undefined || keyOf(owner) !== keyOf(consumer) || consumesTopic(owner, source.name))
         repeats.push({ ...consumer, unconsumed: unconsumed * (consumer.consumers ?? 1) });
@@ -59,12 +59,12 @@ export async function repeatsOf(
 }
 
 /** The consumers that have read the backup's topic, and would read the restored one under this name. */
-async function repeatingConsumers(job: Job, backup: Contents, cluster: Cluster, source: Topic, name: string) {
-  const readers = await waitingFor(job, source.name, cluster.isSource ? { formerId: source.id } : {});
+async function repeatingConsumers(run: Run, backup: Contents, cluster: Cluster, source: Topic, name: string) {
+  const readers = await waitingFor(run, source.name, cluster.isSource ? { formerId: source.id } : {});
   const former = formerConsumers(backup, cluster, source, readers);
   if (name !== source.name) {
     const keys = new Set(former.map(keyOf));
-    return ((await waitingFor(job, name)) ?? []).filter((one) => keys.has(keyOf(one)));
+    return ((await waitingFor(run, name)) ?? []).filter((one) => keys.has(keyOf(one)));
   }
   return [...new Map(former.map((one) => [keyOf(one), one])).values()];
 }
@@ -101,13 +101,13 @@ function nullIfUnknown(error: unknown): null {
 
 /** The consumers that would read a topic of this name. Null if the cluster runs an earlier release, or the user may not describe the topic. */
 async function waitingFor(
-  job: Job,
+  run: Run,
   name: string,
   former: Pick<DependentsRequest, 'formerId'> = {},
 ): Promise<Consumer[] | null> {
-  const deadline = performance.now() + job.timeoutMs;
+  const deadline = performance.now() + run.timeoutMs;
   for (;;) {
-    const reply = await call(job, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
+    const reply = await call(run, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
       nullIfUnknown,
     );
     const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
@@ -115,16 +115,16 @@ async function waitingFor(
       return reply?.dependents.filter(handlesMessages).map(({ unconsumed: _, ...one }) => one) ?? null;
     if (performance.now() >= deadline)
       throw new CallboardError('UNAVAILABLE', `cannot tell who consumes ${name}. ${missing}`);
-    await pause(job);
+    await pause(run);
   }
 }
 
-export async function clusterOf(job: Job, { manifest }: Contents): Promise<Cluster> {
+export async function clusterOf(run: Run, { manifest }: Contents): Promise<Cluster> {
   const [{ cluster: id }, { topics }, { groups }, { definitions }] = await Promise.all([
-    call(job, { call: 'node' }),
-    call(job, { call: 'topics' }),
-    call(job, { call: 'groups' }),
-    call(job, { call: 'queueDefinitions' }),
+    call(run, { call: 'node' }),
+    call(run, { call: 'topics' }),
+    call(run, { call: 'groups' }),
+    call(run, { call: 'queueDefinitions' }),
   ]);
   const defined = definitions.filter(({ kind }) => kind !== 'unused');
   return {

@@ -19,9 +19,9 @@ import type { Topic } from '../model/topic.ts';
 import { newUndoId } from '../model/undo.ts';
 import type { ConsumerPlan } from './consumer-plan.ts';
 import type { Contents } from './contents.ts';
-import { call, type Job } from './job.ts';
 import type { BackedUpLog } from './manifest.ts';
 import { expiryNotes, withoutRetention } from './restore.ts';
+import { call, type Run } from './run.ts';
 import { namesOf, type Restore, type Restored } from './selective.ts';
 import { bytesOf } from './topic-copy.ts';
 
@@ -51,7 +51,7 @@ export async function restoreWithConsumers(restore: Restore, plan: ConsumerPlan)
 }
 
 async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]> {
-  const { copy, job } = restore;
+  const { copy, run } = restore;
   const topics = [...plan.filled.values()];
   const stateLogs = stateLogsFor(restore.backup, plan);
   await copy.verify([...copy.logsOf(topics), ...stateLogs]);
@@ -63,28 +63,28 @@ async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]>
   }
   if (stateLogs.length > 0) await copy.fill(stateLogs, COPIED_LOGS, await copy.step('beginState', []));
 
-  job.progress.begin('restoring the consumers');
-  for (const name of plan.rewinds.flatMap(({ outdated }) => outdated)) await deleteState(job, name);
+  run.progress.begin('restoring the consumers');
+  for (const name of plan.rewinds.flatMap(({ outdated }) => outdated)) await deleteState(run, name);
   for (const page of pagesOf(offsetsFor(restore.backup, plan, filled))) await runStep(restore, 'offsets', page);
   const hasState = topics.length + plan.wholeQueues.length + plan.rewinds.length > 0;
   const notes = hasState ? await runStep(restore, 'adopt', [stateFor(restore, plan, filled, stateLogs)]) : [];
 
-  job.progress.begin('giving the topics their names');
+  run.progress.begin('giving the topics their names');
   for (const topic of [...topics, ...plan.pending]) await copy.step('takeName', [{ type: 'topic', topic }]);
   return notes;
 }
 
 /** The deletion is final, because its undo would mix the outdated state with the restored one. */
-async function deleteState(job: Job, name: string): Promise<void> {
+async function deleteState(run: Run, name: string): Promise<void> {
   const undo = newUndoId(randomUUID());
   const unless = (code: string) => (error: CallboardError) => error.code === code || Promise.reject(error);
-  await call(job, { call: 'deleteTopic', name, undo }).catch(unless('UNKNOWN_TOPIC'));
-  await call(job, { call: 'undo', action: 'forget', id: undo }).catch(unless('UNKNOWN_UNDO'));
+  await call(run, { call: 'deleteTopic', name, undo }).catch(unless('UNKNOWN_TOPIC'));
+  await call(run, { call: 'undo', action: 'forget', id: undo }).catch(unless('UNKNOWN_UNDO'));
 }
 
 /** Waits for a step that may outlast its request, and repeats it after a failover. */
 async function runStep(
-  { copy, job }: Restore,
+  { copy, run }: Restore,
   action: 'offsets' | 'adopt',
   records: readonly unknown[],
 ): Promise<string[]> {
@@ -95,11 +95,11 @@ async function runStep(
     const request = { call: 'mirror', action: 'wait', name: '', options: '{}', job: begun.job } as const;
     try {
       for (;;) {
-        const { result } = await job.client.call(request, { signal: job.signal });
+        const { result } = await run.client.call(request, { signal: run.signal });
         if (result !== undefined) return JSON.parse(result);
       }
     } catch (error) {
-      deadline ??= performance.now() + job.timeoutMs;
+      deadline ??= performance.now() + run.timeoutMs;
       if (!(error instanceof CallboardError && error.retryable) || performance.now() >= deadline) throw error;
     }
   }

@@ -13,11 +13,11 @@ import { quoteShort } from '../model/text.ts';
 import type { Topic } from '../model/topic.ts';
 import { ConsumerPlan } from './consumer-plan.ts';
 import { Contents } from './contents.ts';
-import type { Job } from './job.ts';
 import type { Manifest } from './manifest.ts';
 import { type Cluster, clusterOf, repeatsOf } from './repeats.ts';
 import { expiryNotes, withoutRetention } from './restore.ts';
 import { restoreWithConsumers } from './restore-consumers.ts';
+import type { Run } from './run.ts';
 import {
   checkRetention,
   namesOf,
@@ -47,15 +47,15 @@ const EARLIER_MAX = 30;
 export async function restoreTopics(
   target: Target,
   manifest: Manifest,
-  job: Job,
+  run: Run,
   choice: TopicChoice,
 ): Promise<Restored> {
   const backup = await Contents.read(target, manifest);
   const namesakes = await namesakeNotes(target, backup, choice.topics ?? []);
   try {
     const topics = choose(backup, choice);
-    const copy = new TopicCopy(target, manifest, job);
-    const restore = { backup, cluster: await clusterOf(job, backup), copy, job, choice };
+    const copy = new TopicCopy(target, manifest, run);
+    const restore = { backup, cluster: await clusterOf(run, backup), copy, run, choice };
     const result = (await bringsConsumers(restore, topics))
       ? await restoreWithConsumers(restore, await ConsumerPlan.of(restore, topics))
       : await restoreRecords(restore, topics);
@@ -67,7 +67,7 @@ export async function restoreTopics(
 }
 
 async function bringsConsumers(restore: Restore, topics: readonly Topic[]): Promise<boolean> {
-  const { backup, cluster, copy, job, choice } = restore;
+  const { backup, cluster, copy, run, choice } = restore;
   if (choice.consumers === false || choice.as !== undefined) return false;
   const isSupported = await copy.step('inspect', []).then(
     () => true,
@@ -76,7 +76,7 @@ async function bringsConsumers(restore: Restore, topics: readonly Topic[]): Prom
   const isDemanded = (choice.consumers ?? choice.queues ?? choice.plugins) !== undefined;
   if (!isSupported && isDemanded) throw CallboardError.from(notSupported('consumerRestores', 'INVALID_REQUEST'));
   if (!isSupported || isDemanded || cluster.isSource) return isSupported;
-  const { repeats, notes } = await repeatsOf(backup, cluster, job, absent(cluster, topics));
+  const { repeats, notes } = await repeatsOf(backup, cluster, run, absent(cluster, topics));
   return repeats.length + notes.length > 0;
 }
 
@@ -115,8 +115,8 @@ async function restoreRecords(restore: Restore, chosen: readonly Topic[]): Promi
   return { ...names, bytes: bytesOf(logs), notes, impact };
 }
 
-async function repeatsImpact({ backup, cluster, job }: Restore, topics: readonly Topic[]): Promise<Impact> {
-  const { repeats, notes } = await repeatsOf(backup, cluster, job, topics);
+async function repeatsImpact({ backup, cluster, run }: Restore, topics: readonly Topic[]): Promise<Impact> {
+  const { repeats, notes } = await repeatsOf(backup, cluster, run, topics);
   if (repeats.length > 0)
     notes.push('Each of these consumers gets all restored messages, and repeats those that it had finished.');
   return { deleted: 0, effects: foldDependents(repeats).map(repeatedFor), notes };

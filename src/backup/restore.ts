@@ -14,8 +14,8 @@ import { KIB, MIB } from '../model/limits.ts';
 import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
 import { mayExpire, type Topic } from '../model/topic.ts';
 import type { LogId, RestoreRequest } from '../requests/backups.ts';
-import { call, inParallel, type Job, pause } from './job.ts';
 import { type BackedUpLog, type Manifest, type Piece, sizeOf } from './manifest.ts';
+import { call, inParallel, pause, type Run } from './run.ts';
 import { restoredState, STATE_BEGIN } from './state-logs.ts';
 import type { Target } from './target.ts';
 import { keyIdsOf, mirrorsIn, readMetadata, readState, topicsOf, verifyBackup } from './verify.ts';
@@ -48,11 +48,11 @@ export interface RestoreOptions {
 export async function restoreBackup(
   target: Target,
   manifest: Manifest,
-  job: Job,
+  run: Run,
   { retention = true, ignoreMirrorKeys = false, dryRun = false }: RestoreOptions = {},
 ): Promise<string[]> {
   const step = (action: RestoreRequest['action'], more: Partial<RestoreRequest>) =>
-    call(job, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
+    call(run, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
   const metadata = await readMetadata(target, manifest);
   // Most refusals need not wait for the verification.
   const { keyIds } = await step('check', {
@@ -67,13 +67,13 @@ export async function restoreBackup(
     );
   if (retention) notes.push(...expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt));
   if (dryRun) return notes;
-  const needs = await verifyBackup(target, manifest, job);
+  const needs = await verifyBackup(target, manifest, run);
   const { startedAt, batchBytesMax } = await step('begin', { needs });
 
   const load = async (pages: readonly Uint8Array[]): Promise<void> => {
     for (const bytes of pages) notes.push(...(await step('load', { bytes })).notes);
   };
-  job.progress.begin('creating the topics');
+  run.progress.begin('creating the topics');
   const definitions = metadata.filter(({ type }) => type !== 'documents');
   await load(
     pagesOf(
@@ -88,25 +88,25 @@ export async function restoreBackup(
     (log): BackedUpLog => ({ topic: id(0), log, begin: 0, end: 0, pieces: [], version: 0 }),
   );
   const write = (log: BackedUpLog, signal: AbortSignal): Promise<void> =>
-    restoreLog({ ...job, signal }, target, log, startedAt, Math.min(MIB, batchBytesMax));
+    restoreLog({ ...run, signal }, target, log, startedAt, Math.min(MIB, batchBytesMax));
   const total = sizeOf(manifest.logs.flatMap(({ pieces }) => pieces));
-  job.progress.begin('restoring', total);
-  await inParallel([...manifest.logs, ...unused], job.signal, write);
+  run.progress.begin('restoring', total);
+  await inParallel([...manifest.logs, ...unused], run.signal, write);
   // A node that restarted meanwhile may have lost records of a topic without fsync.
   const topics = topicsOf(metadata);
-  job.progress.begin('checking the topics without fsync');
+  run.progress.begin('checking the topics without fsync');
   await inParallel(
     topics.filter(isVolatile).flatMap(({ partitions }) => partitions.flatMap((log) => logs.get(log) ?? [])),
-    job.signal,
+    run.signal,
     write,
   );
 
-  job.progress.begin('loading accounts, schemas and other metadata');
-  const pages = pagesOf(await withNewRouters(job, documentsOf(metadata), logs));
+  run.progress.begin('loading accounts, schemas and other metadata');
+  const pages = pagesOf(await withNewRouters(run, documentsOf(metadata), logs));
   await load(pages.slice(0, -1));
   notes.push(...(await step('finish', { bytes: pages.at(-1) as Uint8Array })).notes);
-  job.progress.begin('ending open transactions');
-  return [...notes, ...(await awaitTransactions(job, topics, logs))];
+  run.progress.begin('ending open transactions');
+  return [...notes, ...(await awaitTransactions(run, topics, logs))];
 }
 
 /** The cluster is empty, so it cannot tell what has happened since the backup. */
@@ -169,13 +169,13 @@ function documentsOf(metadata: readonly PortableRecord[]): PortableRecord[] {
  * source's next records for duplicates, so it gets a new one from the source's end on.
  */
 async function withNewRouters(
-  job: Job,
+  run: Run,
   records: readonly PortableRecord[],
   logs: ReadonlyMap<number, BackedUpLog>,
 ): Promise<PortableRecord[]> {
-  return inParallel(records, job.signal, async (record) => {
+  return inParallel(records, run.signal, async (record) => {
     if (record.type !== 'documents' || !record.namespace.startsWith('plugin-routes/')) return record;
-    const { producerId } = await call(job, { call: 'producer' });
+    const { producerId } = await call(run, { call: 'producer' });
     const renewed = (json: string): string => {
       const checkpoint = JSON.parse(json);
       const renewal = { offset: logs.get(checkpoint.source)?.end ?? 0, producerId };
@@ -200,22 +200,22 @@ function pagesOf(records: readonly PortableRecord[]): Uint8Array[] {
   return pages.reverse().map((page) => Buffer.from(`[${page.join()}]`));
 }
 
-async function restoreLog(job: Job, target: Target, log: BackedUpLog, now: number, bytesMax: number): Promise<void> {
-  if (!isStateLog(log.log)) return appendPieces(job, log, (piece) => target.read(piece), bytesMax);
-  const next = await endOf(job, log);
+async function restoreLog(run: Run, target: Target, log: BackedUpLog, now: number, bytesMax: number): Promise<void> {
+  if (!isStateLog(log.log)) return appendPieces(run, log, (piece) => target.read(piece), bytesMax);
+  const next = await endOf(run, log);
   if (next === 0 && log.end === 0) return;
   const batches = restoredState(log.log, await readState(target, log), now);
   const end = readNextOffset(batches.at(-1) as Uint8Array);
   const around: Source['around'] = async () => ({ batches, end });
-  await append(job, { ...log, begin: STATE_BEGIN, end, weight: sizeOf(log.pieces), around }, next, bytesMax);
+  await append(run, { ...log, begin: STATE_BEGIN, end, weight: sizeOf(log.pieces), around }, next, bytesMax);
 }
 
-const endOf = async (job: Job, { topic, log }: LogId): Promise<number> =>
-  (await call(job, { call: 'appendAt', topic, log, start: 0, end: 0, bytes: NO_BYTES })).next;
+const endOf = async (run: Run, { topic, log }: LogId): Promise<number> =>
+  (await call(run, { call: 'appendAt', topic, log, start: 0, end: 0, bytes: NO_BYTES })).next;
 
 /** Appends what the cluster's log still lacks. */
 export async function appendPieces(
-  job: Job,
+  run: Run,
   log: BackedUpLog,
   read: (piece: Piece) => Promise<Uint8Array>,
   bytesMax: number,
@@ -224,11 +224,11 @@ export async function appendPieces(
     const piece = log.pieces.find(({ end }) => end > offset);
     return { batches: piece ? [...batchesIn(await read(piece))] : [], end: piece?.end ?? log.end };
   };
-  await append(job, { ...log, weight: sizeOf(log.pieces), around }, await endOf(job, log), bytesMax);
+  await append(run, { ...log, weight: sizeOf(log.pieces), around }, await endOf(run, log), bytesMax);
 }
 
 /** Sends one range at a time, each from where the partition says that its log ends. */
-async function append(job: Job, source: Source, from: number, bytesMax: number): Promise<void> {
+async function append(run: Run, source: Source, from: number, bytesMax: number): Promise<void> {
   const { topic, log, begin, end, weight } = source;
   let loaded = { batches: [] as readonly Uint8Array[], start: 0, end: 0 };
   let [next, counted, movedAt] = [from, 0, performance.now()];
@@ -239,13 +239,13 @@ async function append(job: Job, source: Source, from: number, bytesMax: number):
     const range = isLast
       ? { start: end, end, bytes: NO_BYTES, begin: id<Offset>(begin) }
       : rangeAt(next, loaded, bytesMax);
-    const reply = await call(job, { call: 'appendAt', topic, log, ...range });
+    const reply = await call(run, { call: 'appendAt', topic, log, ...range });
     const done = isLast && reply.next >= end ? weight : (weight * Math.max(0, reply.next - begin)) / (end - begin + 1);
-    job.progress.done += done - counted;
+    run.progress.done += done - counted;
     counted = done;
     if (isLast && reply.next >= end) return;
     if (reply.next !== next) movedAt = performance.now();
-    else if (performance.now() - movedAt < job.timeoutMs) await pause(job);
+    else if (performance.now() - movedAt < run.timeoutMs) await pause(run);
     else throw new Error(`log ${log} takes no records at offset ${next}; the node may lack memory or disk space`);
     ({ next } = reply);
   }
@@ -272,7 +272,7 @@ function rangeAt(start: number, loaded: Awaited<ReturnType<Source['around']>>, b
 
 /** Consumers stop at an open transaction, so the restore is over only when the coordinators have ended them. */
 async function awaitTransactions(
-  job: Job,
+  run: Run,
   topics: readonly Topic[],
   logs: ReadonlyMap<number, BackedUpLog>,
 ): Promise<string[]> {
@@ -282,11 +282,11 @@ async function awaitTransactions(
       return end === undefined ? [] : { topic, partition: id<PartitionIndex>(index), end };
     }),
   );
-  const deadline = performance.now() + job.timeoutMs;
+  const deadline = performance.now() + run.timeoutMs;
   try {
     while (waiting.length > 0 && performance.now() < deadline) {
       const asked = waiting.splice(0, PARTITIONS_PER_REQUEST);
-      const { parts } = await call(job, {
+      const { parts } = await call(run, {
         call: 'offsets',
         parts: asked.map(({ topic, partition }) => ({ topic, partition, at: 'end' })),
       });
@@ -295,7 +295,7 @@ async function awaitTransactions(
         return part !== undefined && ('fault' in part ? part.fault.retryable : part.offset < end);
       });
       waiting.push(...open);
-      if (open.length > 0) await pause(job);
+      if (open.length > 0) await pause(run);
     }
   } catch (error) {
     if (!(error instanceof CallboardError)) throw error;

@@ -10,8 +10,8 @@ import { pluginOfGroup } from '../model/plugins.ts';
 import type { RestoredOffsets } from '../model/restored-topics.ts';
 import { quoteShort } from '../model/text.ts';
 import type { Topic } from '../model/topic.ts';
-import { call } from './job.ts';
 import type { Consumer } from './repeats.ts';
+import { call } from './run.ts';
 import { offsetsOf, type Restore, refusal } from './selective.ts';
 
 export interface Rewind {
@@ -55,14 +55,14 @@ export function rewoundGroups({ backup, choice }: Restore, topics: readonly Topi
 
 /** @throws CallboardError if the component runs, or would skip messages. */
 export async function planRewind(restore: Restore, group: string, topics: Topics): Promise<Rewind> {
-  const { backup, cluster, copy, job } = restore;
+  const { backup, cluster, copy, run } = restore;
   await copy.step('offsets', [{ group, offsets: [], rewinds: true }]);
   const { kind, name } = componentsOf(backup.documents).declaredFor(group) ?? {
     kind: 'plugin' as const,
     name: pluginOfGroup(group),
   };
   const title = consumerText({ kind, name });
-  const { parts: committed } = await call(job, { call: 'committed', group });
+  const { parts: committed } = await call(run, { call: 'committed', group });
   const positions = backup.groups.get(group);
   const notes = [
     `The state and the positions of ${title} go back to the backup, and it handles its input since then again.`,
@@ -87,7 +87,7 @@ export async function planRewind(restore: Restore, group: string, topics: Topics
     const source = sources.get(live.name);
     if (groupOfState(live.name) === group || (source && topics.filled.has(source.id))) continue;
     if (kind === 'actors' && holdsChangesFor(group, live.name)) {
-      for (const [index, end] of (await offsetsOf(job, live, 'end')).entries())
+      for (const [index, end] of (await offsetsOf(run, live, 'end')).entries())
         offsets.push({ topic: live.id, partition: id(index), offset: id(end), metadata: '' });
       notes.push('The commands "actor set" and "actor delete" since the backup are undone, and are not repeated.');
       continue;
@@ -98,7 +98,7 @@ export async function planRewind(restore: Restore, group: string, topics: Topics
       committed.flatMap((part) => (part.topic === live.id ? [[part.partition as number, part.offset]] : [])),
     );
     if (saved === undefined && present.size === 0) continue;
-    for (const [index, begin] of (await offsetsOf(job, live, 'begin')).entries()) {
+    for (const [index, begin] of (await offsetsOf(run, live, 'begin')).entries()) {
       const log = topics.stayingFor(source) && source?.partitions[index];
       // In a partition that it did not read at the backup, it starts as it would have then. A later one is read whole.
       const { offset, metadata } = saved?.get(index) ?? { offset: log === undefined ? 0 : -1, metadata: '' };

@@ -6,9 +6,9 @@ import { id } from '../model/ids.ts';
 import type { Effect, Impact } from '../model/impact.ts';
 import type { Topic } from '../model/topic.ts';
 import type { Contents } from './contents.ts';
-import { call, type Job, pause } from './job.ts';
 import type { Cluster } from './repeats.ts';
 import { withoutRetention } from './restore.ts';
+import { call, pause, type Run } from './run.ts';
 import type { TopicCopy } from './topic-copy.ts';
 
 export interface TopicChoice {
@@ -30,7 +30,7 @@ export interface Restore {
   readonly backup: Contents;
   readonly cluster: Cluster;
   readonly copy: TopicCopy;
-  readonly job: Job;
+  readonly run: Run;
   readonly choice: TopicChoice;
 }
 
@@ -67,16 +67,16 @@ export function checkRetention({ cluster, choice }: Restore, unchanged: readonly
 }
 
 /** One offset for each partition of one of the cluster's topics. */
-export async function offsetsOf(job: Job, { id: topic, partitions }: Topic, at: 'begin' | 'end'): Promise<number[]> {
-  const deadline = performance.now() + job.timeoutMs;
+export async function offsetsOf(run: Run, { id: topic, partitions }: Topic, at: 'begin' | 'end'): Promise<number[]> {
+  const deadline = performance.now() + run.timeoutMs;
   for (;;) {
-    const { parts } = await call(job, {
+    const { parts } = await call(run, {
       call: 'offsets',
       parts: partitions.map((_, index) => ({ topic, partition: id(index), at })),
     });
     const [fault] = parts.flatMap((part) => ('fault' in part ? part.fault : []));
     if (fault === undefined) return parts.flatMap((part) => ('offset' in part ? part.offset : []));
     if (!fault.retryable || performance.now() >= deadline) throw CallboardError.from(fault);
-    await pause(job);
+    await pause(run);
   }
 }

@@ -14,9 +14,9 @@ import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS }
 import { MIB } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
 import type { RestoreReply, RestoreRequest } from '../requests/backups.ts';
-import { call, inParallel, type Job } from './job.ts';
 import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
 import { appendPieces, isVolatile } from './restore.ts';
+import { call, inParallel, type Run } from './run.ts';
 import type { Target } from './target.ts';
 import { readState } from './verify.ts';
 
@@ -29,20 +29,20 @@ interface Aborted {
 export class TopicCopy {
   readonly #target: Target;
   readonly #manifest: Manifest;
-  readonly #job: Job;
+  readonly #run: Run;
   readonly #aborted = new Map<PartitionId, readonly Aborted[]>();
   #batchBytes = 0;
 
-  constructor(target: Target, manifest: Manifest, job: Job) {
+  constructor(target: Target, manifest: Manifest, run: Run) {
     this.#target = target;
     this.#manifest = manifest;
-    this.#job = job;
+    this.#run = run;
   }
 
   step(action: RestoreRequest['action'], records: readonly unknown[]): Promise<RestoreReply> {
     const { id, featureLevel } = this.#manifest;
     const needs = { featureLevel, batchBytes: this.#batchBytes, keyIds: [] };
-    return call(this.#job, { call: 'restore', action, id, bytes: Buffer.from(JSON.stringify(records)), needs });
+    return call(this.#run, { call: 'restore', action, id, bytes: Buffer.from(JSON.stringify(records)), needs });
   }
 
   logsOf(topics: readonly Topic[]): BackedUpLog[] {
@@ -52,15 +52,15 @@ export class TopicCopy {
 
   /** Reads the logs that are to be copied, before anything is changed. */
   async verify(logs: readonly BackedUpLog[]): Promise<void> {
-    const job = this.#job;
-    job.progress.begin(`verifying ${this.#manifest.id}`, bytesOf(logs));
+    const run = this.#run;
+    run.progress.begin(`verifying ${this.#manifest.id}`, bytesOf(logs));
     const committing = await committingProducers(this.#target, this.#manifest);
-    await inParallel(logs, job.signal, async (log) => {
-      const { aborted, largest } = await scan(this.#target, log, committing, job);
+    await inParallel(logs, run.signal, async (log) => {
+      const { aborted, largest } = await scan(this.#target, log, committing, run);
       this.#aborted.set(log.log, aborted);
       this.#batchBytes = Math.max(this.#batchBytes, largest);
     });
-    job.progress.begin('restoring', bytesOf(logs));
+    run.progress.begin('restoring', bytesOf(logs));
   }
 
   /** @param begun the reply to `beginTopic`. */
@@ -73,11 +73,11 @@ export class TopicCopy {
   /** @param partitions the backup's ids of the partitions that `begun` has created. */
   async fill(logs: readonly BackedUpLog[], partitions: readonly PartitionId[], begun: RestoreReply): Promise<void> {
     const created = begun.into as RestoredTopic;
-    await inParallel(logs, this.#job.signal, (log, signal) => {
+    await inParallel(logs, this.#run.signal, (log, signal) => {
       const into = { topic: created.id, log: created.partitions[partitions.indexOf(log.log)] as PartitionId };
       const read = async (piece: Piece): Promise<Uint8Array> =>
         committedOf(await this.#target.read(piece), piece, this.#aborted.get(log.log) ?? []);
-      return appendPieces({ ...this.#job, signal }, { ...log, ...into }, read, Math.min(MIB, begun.batchBytesMax));
+      return appendPieces({ ...this.#run, signal }, { ...log, ...into }, read, Math.min(MIB, begun.batchBytesMax));
     });
   }
 }
@@ -94,7 +94,7 @@ export async function committingProducers(target: Target, { logs }: Manifest): P
 }
 
 /** Reads a whole log, and finds its largest batch and the transactions that were aborted or undecided. */
-async function scan(target: Target, log: BackedUpLog, committing: ReadonlySet<number>, { progress }: Job) {
+async function scan(target: Target, log: BackedUpLog, committing: ReadonlySet<number>, { progress }: Run) {
   const open = new Map<number, number>();
   const aborted: Aborted[] = [];
   let largest = 0;

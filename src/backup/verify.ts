@@ -10,7 +10,6 @@ import { Documents } from '../model/metadata/documents.ts';
 import { type Mirror, mirrorsOf } from '../model/mirror/documents.ts';
 import type { Topic } from '../model/topic.ts';
 import type { RestoreNeeds } from '../requests/backups.ts';
-import { inParallel, type Job } from './job.ts';
 import {
   type BackedUpLog,
   BackupDamaged,
@@ -20,6 +19,7 @@ import {
   parseJson,
   sizeOf,
 } from './manifest.ts';
+import { inParallel, type Run } from './run.ts';
 import { StateRecords } from './state-logs.ts';
 import type { Target } from './target.ts';
 
@@ -64,7 +64,7 @@ export function keyIdsOf(metadata: readonly PortableRecord[]): string[] {
 export async function verifyBackup(
   target: Target,
   manifest: Manifest,
-  { progress, signal }: Pick<Job, 'progress' | 'signal'>,
+  { progress, signal }: Pick<Run, 'progress' | 'signal'>,
   checked = new Map<string, number>(),
 ): Promise<RestoreNeeds> {
   progress.begin(`verifying ${manifest.id}`, sizeOf(objectsOf(manifest)));

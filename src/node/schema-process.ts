@@ -1,7 +1,7 @@
 /** Entry point of the process that parses, compares and decodes schemas for the admin server. */
 import { enforceLimits, saveCompiled } from '../../runtime/processes/limits.ts';
-import { type JobRequest, performJob } from '../schemas/jobs.ts';
+import { performCall, type SchemaCall } from '../schemas/functions.ts';
 
 enforceLimits();
-process.on('message', async (request: JobRequest) => process.send?.(await performJob(request), saveCompiled));
+process.on('message', async (request: SchemaCall) => process.send?.(await performCall(request), saveCompiled));
 process.send?.({});

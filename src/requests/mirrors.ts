@@ -9,7 +9,10 @@ export interface MirrorRequest {
   readonly name: string;
   /** The action's `MirrorOptions` as JSON. */
   readonly options: string;
-  /** For `wait`: from the previous reply. An action is abandoned if no request waits for it. */
+  /**
+   * For `wait`: from the previous reply. An action is abandoned if no request waits for it.
+   * The native protocol calls the id of an action's run `job`.
+   */
   readonly job?: string;
 }
 

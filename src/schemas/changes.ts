@@ -5,7 +5,7 @@ import { MIB } from '../model/limits.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Schema, SchemaBinding, SubjectVersion } from '../model/metadata/schemas.ts';
 import { type Fingerprints, identityOf } from './fingerprints.ts';
-import { JobFailure, type RunJob } from './jobs.ts';
+import { type RunSchemaCall, SchemaFailure } from './functions.ts';
 import { documentWrite, type Registry, RegistryError, sourceChars, type TypedSource } from './registry.ts';
 
 export interface Change<T> {
@@ -21,7 +21,7 @@ export interface Change<T> {
 export interface Workspace {
   readonly registry: Registry;
   readonly fingerprints: Fingerprints;
-  readonly run: RunJob;
+  readonly run: RunSchemaCall;
 }
 
 const REASONS_MAX = 10;
@@ -58,7 +58,7 @@ export function pinned(registry: Registry, given: Schema): Schema {
 /** Validates a submitted schema and returns its identity. */
 export async function checkSchema({ registry, run }: Workspace, schema: Schema): Promise<string> {
   const fingerprint = await run('check', registry.source(schema)).catch((error: unknown) => {
-    throw error instanceof JobFailure ? invalid(schema, error.message) : error;
+    throw error instanceof SchemaFailure ? invalid(schema, error.message) : error;
   });
   return identityOf(schema, fingerprint);
 }
@@ -93,7 +93,7 @@ export async function incompatibilities(
   if (level === 'NONE') return [];
   const compare = (reader: TypedSource, writer: TypedSource): Promise<string[]> =>
     run('compare', reader, writer).catch((error: unknown) => {
-      if (error instanceof JobFailure) return [`the check failed: ${error.message}`];
+      if (error instanceof SchemaFailure) return [`the check failed: ${error.message}`];
       throw error;
     });
   const after = registry.source(schema);

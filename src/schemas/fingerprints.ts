@@ -4,10 +4,10 @@
  */
 import { KIB } from '../model/limits.ts';
 import type { Schema } from '../model/metadata/schemas.ts';
-import { JobFailure, type RunJob } from './jobs.ts';
+import { type RunSchemaCall, SchemaFailure } from './functions.ts';
 import { type Registry, sourceChars, type TypedSource } from './registry.ts';
 
-/** Keeps one job far below its time limit. */
+/** Keeps one call far below its time limit. */
 const BATCH_CHARS = 128 * KIB;
 const BATCH_SCHEMAS = 200;
 /** Entries of deleted schemas are dropped once they outnumber the others by this many. */
@@ -29,13 +29,13 @@ export class Fingerprints {
   #completeUpTo = 0;
 
   /** Returns those of `ids` that have the identity. */
-  async among(registry: Registry, ids: readonly number[], identity: string, run: RunJob): Promise<number[]> {
+  async among(registry: Registry, ids: readonly number[], identity: string, run: RunSchemaCall): Promise<number[]> {
     await this.#index(registry, ids, run);
     return ids.filter((id) => this.#identities.get(id) === identity);
   }
 
   /** Returns the oldest schema of the whole registry that has the identity. */
-  async find(registry: Registry, identity: string, run: RunJob): Promise<number | undefined> {
+  async find(registry: Registry, identity: string, run: RunSchemaCall): Promise<number | undefined> {
     while (this.#completeUpTo < registry.lastId) {
       const first = this.#completeUpTo + 1;
       const length = Math.min(BATCH_SCHEMAS, registry.lastId - this.#completeUpTo);
@@ -69,7 +69,7 @@ export class Fingerprints {
     for (const [id, identity] of kept) this.add(id, identity);
   }
 
-  async #index(registry: Registry, ids: readonly number[], run: RunJob): Promise<void> {
+  async #index(registry: Registry, ids: readonly number[], run: RunSchemaCall): Promise<void> {
     let batch: { id: number; schema: Schema; source: TypedSource }[] = [];
     let chars = 0;
     const flush = async (entries: typeof batch): Promise<void> => {
@@ -77,7 +77,7 @@ export class Fingerprints {
         'fingerprints',
         entries.map(({ source }) => source),
       ).catch((error: unknown) => {
-        if (error instanceof JobFailure) return null;
+        if (error instanceof SchemaFailure) return null;
         throw error;
       });
       // One schema has exceeded the limits. The others still get their fingerprints.

@@ -26,7 +26,7 @@ import { SchemaCopy } from '../schemas/copy.ts';
 import { lossesOf, type Replaced } from '../state/losses.ts';
 import { claimRules } from './acls.ts';
 import { inheritedSpec } from './inheritance.ts';
-import type { Job } from './jobs.ts';
+import type { Run } from './runs.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
@@ -191,7 +191,7 @@ export function storing(host: MirrorHost, name: string): (mirror: Mirror) => Doc
 /** Changes nothing. `create` stores the mirror. */
 export function* planMirror(
   host: MirrorHost,
-  job: Job,
+  run: Run,
   name: string,
   spec: Omit<MirrorOptions['reverse'], 'dryRun'>,
   origin: Pick<Mirror, 'reverses' | 'runAs'>,
@@ -207,7 +207,7 @@ export function* planMirror(
     ...{ name, id: freshUuid(host.context.random), createdAt: Math.floor(host.context.now()), state: 'copying' },
     ...{ ...plain, ...origin, cluster: '', hasTls: false, mechanism: null, schemasUrl: null, secrets: '' },
   };
-  job.proceed('connecting to the source');
+  run.proceed('connecting to the source');
   const { mirror, reversals, notes, hadRules } = yield* validated(
     host,
     draft,
@@ -216,7 +216,7 @@ export function* planMirror(
     skipSchemas,
   );
   function* create(): Task {
-    yield* job.commit();
+    yield* run.commit();
     yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
     if (mirror.acls && hadRules)
       yield* claimRules(
@@ -229,7 +229,7 @@ export function* planMirror(
   return { reversals, notes, create };
 }
 
-export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change: Partial<MirrorSpec>): Task {
+export function* alterMirror(host: MirrorHost, run: Run, before: Mirror, change: Partial<MirrorSpec>): Task {
   const { tls, sasl, schemas, ...plain } = change;
   const write = storing(host, before.name);
   const draft = { ...before, ...plain };
@@ -242,9 +242,9 @@ export function* alterMirror(host: MirrorHost, job: Job, before: Mirror, change:
     ...(sasl && { sasl }),
     ...(schemas && { schemas }),
   };
-  job.proceed('connecting to the source');
+  run.proceed('connecting to the source');
   const { mirror } = yield* validated(host, draft, secrets, false);
-  yield* job.commit();
+  yield* run.commit();
   yield* host.write([write(mirror), ERASE_HISTORY]);
 }
 

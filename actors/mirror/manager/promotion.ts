@@ -16,7 +16,7 @@ import { skipSchemaIds } from '../schemas/promotion.ts';
 import type { Plan } from '../state/plan.ts';
 import { some } from './definitions.ts';
 import { promotionImpact } from './impact.ts';
-import type { Job } from './jobs.ts';
+import type { Run } from './runs.ts';
 import { isPermanent, LISTED_MAX, lastPromotionOf, problemsOf, type StoredPromotion } from './status.ts';
 import type { MirrorSync } from './sync.ts';
 import { isRetryable, retrying } from './verification.ts';
@@ -58,7 +58,7 @@ export function selectTopics(
 /** During a planned promotion, due messages wait at the source. They would look like a producer, and arrive twice. */
 export function* promote(
   host: MirrorHost,
-  job: Job,
+  run: Run,
   sync: MirrorSync,
   options: MirrorOptions['promote'],
 ): Task<MirrorPromotion> {
@@ -72,7 +72,7 @@ export function* promote(
   }
   host.spawn(keepDeferring());
   try {
-    const promotion = yield* switchOver(host, job, sync, options);
+    const promotion = yield* switchOver(host, run, sync, options);
     return { ...promotion, impact: promotionImpact(sync.mirror.name, promotion, options) };
   } finally {
     isRunning = false;
@@ -83,13 +83,13 @@ export function* promote(
 /** Reports what a promotion would leave behind, from the offsets that the source has now, or last had. */
 export function* previewPromotion(
   host: MirrorHost,
-  job: Job,
+  run: Run,
   sync: MirrorSync,
   options: MirrorOptions['promote'],
 ): Task<MirrorPromotion> {
   const copying = selectTopics(host, sync, options.topics).filter(({ mirror }) => mirror?.state === 'copying');
   if (copying.length > 0) {
-    job.proceed('asking the source for its last offsets');
+    run.proceed('asking the source for its last offsets');
     const measured = yield* host.spawn(sync.measure())(options.force ? FORCED_WAIT_MS : PLANNED_WAIT_MS);
     const failure = measured === undefined ? new Error('it did not answer in time') : measured.outcome;
     if (!options.force) {
@@ -122,7 +122,7 @@ export function* previewPromotion(
 
 function* switchOver(
   host: MirrorHost,
-  job: Job,
+  run: Run,
   sync: MirrorSync,
   options: MirrorOptions['promote'],
 ): Task<MirrorPromotion> {
@@ -133,15 +133,15 @@ function* switchOver(
   const hasWork = sync.mirror.state !== 'promoted' && (options.topics === undefined || copying().length > 0);
   const notes: string[] = [];
   if (hasWork && options.force) {
-    job.proceed('asking the source for its last offsets');
+    run.proceed('asking the source for its last offsets');
     const failure = (yield* host.spawn(finalRound(host, sync, copying, false))(FORCED_WAIT_MS)) ?? {
       outcome: new Error('it did not answer in time'),
     };
     if (failure.outcome !== null || sync.mirror.state === 'paused')
       notes.push(`group offsets are as last copied: ${failure.outcome?.message ?? 'the mirror was paused'}`);
-  } else if (hasWork) yield* catchUp(host, job, sync, options, copying);
+  } else if (hasWork) yield* catchUp(host, run, sync, options, copying);
   const ids = options.topics ? copying().map(({ id }) => id) : null;
-  job.proceed('reading the copied state');
+  run.proceed('reading the copied state');
   const idleMs = hasWork && !options.force ? (options.idleMs ?? IDLE_MS) : 0;
   let plan: Plan | null = null;
   // Workers and senders of delayed messages change the state, but no topic.
@@ -157,12 +157,12 @@ function* switchOver(
     if (before !== null) used = plan.usedSince(before);
     if (before !== null && used.length === 0) break;
     for (; host.context.now() < changedAt + idleMs; yield* host.sleep(CHECK_MS))
-      job.proceed(`waiting until the source's clients have stopped using ${some(used) || 'its queues'}`);
-    yield* catchUp(host, job, sync, options, copying);
+      run.proceed(`waiting until the source's clients have stopped using ${some(used) || 'its queues'}`);
+    yield* catchUp(host, run, sync, options, copying);
     if (sync.state.saved?.at === changedAt) break;
   }
   const state = copiedState(sync, plan, options.topics && copying());
-  yield* job.commit();
+  yield* run.commit();
   const topics = copying();
   notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
@@ -318,7 +318,7 @@ function checkProblems(host: MirrorHost, sync: MirrorSync, topics: readonly Topi
 /** Returns once the copies have reached a source that stood still while the last group offsets were copied. */
 function* catchUp(
   host: MirrorHost,
-  job: Job,
+  run: Run,
   sync: MirrorSync,
   options: MirrorOptions['promote'],
   copying: () => Topic[],
@@ -345,15 +345,15 @@ function* catchUp(
     if (isCurrent && hasFinalRound) return;
     hasFinalRound = false;
     if (isCurrent && !isGrowing) {
-      job.proceed('copying the last group offsets');
+      run.proceed('copying the last group offsets');
       const failure =
         (yield* finalRound(host, sync, copying, true)) ??
         sync.findings.get('topics')?.problems.find(({ topic }) => isSelected(topic)) ??
         (lags.every(({ isFresh }) => isFresh) ? null : { message: 'a partition has no leader' });
       hasFinalRound = failure === null;
       if (failure === null) continue;
-      job.proceed(`waiting for a last complete copy of offsets, queues, rules and schemas: ${failure.message}`);
-    } else job.proceed(obstacle(described, lags, isGrowing, sync.fetchProblems));
+      run.proceed(`waiting for a last complete copy of offsets, queues, rules and schemas: ${failure.message}`);
+    } else run.proceed(obstacle(described, lags, isGrowing, sync.fetchProblems));
     yield* host.sleep(CHECK_MS);
   }
 }

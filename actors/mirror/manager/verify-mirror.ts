@@ -8,8 +8,8 @@ import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { Source } from '../kafka/source.ts';
 import { SchemaCopy } from '../schemas/copy.ts';
 import { aclDifferences } from './acls.ts';
-import type { Job } from './jobs.ts';
 import { copiedState, selectTopics } from './promotion.ts';
+import type { Run } from './runs.ts';
 import { LISTED_MAX } from './status.ts';
 import type { MirrorSync } from './sync.ts';
 import { planTopics } from './topics.ts';
@@ -128,7 +128,7 @@ class Comparison {
 
 export function* verifyMirror(
   host: MirrorHost,
-  { proceed }: Job,
+  { proceed }: Run,
   sync: MirrorSync,
   options: MirrorOptions['verify'],
 ): Task<MirrorVerification> {

@@ -13,8 +13,8 @@ import { kafkaIdOf, sourceSettings } from '../kafka/administration.ts';
 import { isSameTopic, type SourceTopic } from '../kafka/source.ts';
 import { contact, resumeMirror, some, storing } from '../manager/definitions.ts';
 import { rangesOf } from '../manager/impact.ts';
-import type { Job } from '../manager/jobs.ts';
 import { promote } from '../manager/promotion.ts';
+import type { Run } from '../manager/runs.ts';
 import type { MirrorSync } from '../manager/sync.ts';
 import type { Inspection } from '../manager/verification.ts';
 import { SchemaCopy } from '../schemas/copy.ts';
@@ -36,19 +36,19 @@ const LACKS =
 const namesOf = (topics: readonly Topic[]): string => some(topics.map(({ name }) => name));
 
 /** Freezes the topics that have records which the source lacks, or all topics of a promoted mirror. */
-export function* rewind(host: MirrorHost, job: Job, sync: MirrorSync, options: MirrorOptions['resume']): Task<Impact> {
+export function* rewind(host: MirrorHost, run: Run, sync: MirrorSync, options: MirrorOptions['resume']): Task<Impact> {
   const unfinished = yield* sync.finishPromotion();
   if (unfinished !== null) throw unfinished;
   const { mirror } = sync;
   const write = storing(host, mirror.name);
-  job.proceed('connecting to the source');
+  run.proceed('connecting to the source');
   // A source that was restored from a backup is another cluster.
   const { source, described } = yield* contact(host, mirror.from, host.secretsOf(mirror), null);
   const cluster = source.cluster ?? '';
   let rewound: Compared[];
   try {
     if (cluster === host.cluster) throw refusal(`${some(mirror.from)} is this cluster`, 'Nothing was changed.');
-    rewound = yield* topicsToRewind({ host, source, proceed: job.proceed }, mirror, described);
+    rewound = yield* topicsToRewind({ host, source, proceed: run.proceed }, mirror, described);
   } finally {
     source.close();
   }
@@ -58,7 +58,7 @@ export function* rewind(host: MirrorHost, job: Job, sync: MirrorSync, options: M
   yield* checkReplaceable(host, topics, 'Free disk space first.');
   const impact = rewindImpact(host, mirror, rewound);
   if (options.dryRun) return impact;
-  yield* job.commit();
+  yield* run.commit();
   // The saved state must stay that of the frozen copies for as long as a promotion may need them.
   if (topics.some((topic) => topic.mirror?.state === 'copying'))
     yield* placeHold(host, mirror, 'a rewind is setting aside the records that the source lacks');
@@ -134,7 +134,7 @@ function rewindImpact(host: MirrorHost, mirror: Mirror, rewound: readonly Compar
 /** A forced promotion keeps the frozen topics, unless their replacements are complete. */
 export function* promoteFrozen(
   host: MirrorHost,
-  job: Job,
+  run: Run,
   sync: MirrorSync,
   options: MirrorOptions['promote'],
 ): Task<MirrorPromotion> {
@@ -149,10 +149,10 @@ export function* promoteFrozen(
     const impact = { ...NO_IMPACT, notes: [...noteOn(kept), ...(reversed.length > 0 ? [LACKS] : [])] };
     return { topics: yield* asTheyAre(host, frozen), complete: false, sourceSeenAt: sync.seenAt, notes: [], impact };
   }
-  yield* job.commit();
+  yield* run.commit();
   yield* endReplacement(host, sync);
   const kept = frozen.filter(({ id }) => host.metadata.topic(id) !== undefined);
-  const promotion = yield* promote(host, job, sync, options);
+  const promotion = yield* promote(host, run, sync, options);
   const writable = kept.filter(({ name }) => !promotion.topics.some(({ topic }) => topic === name));
   const copies = kept.filter((topic) => !writable.includes(topic));
   if (writable.length === 0) return { ...promotion, notes: [...noteOn(copies), ...promotion.notes] };

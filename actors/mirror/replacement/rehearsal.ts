@@ -28,8 +28,8 @@ import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
 import { some, storing } from '../manager/definitions.ts';
 import { rangesOf } from '../manager/impact.ts';
-import type { Job } from '../manager/jobs.ts';
 import { previewPromotion, promote } from '../manager/promotion.ts';
+import type { Run } from '../manager/runs.ts';
 import type { Follow } from '../manager/settings.ts';
 import type { MirrorSync } from '../manager/sync.ts';
 import { restoreRegistry } from '../schemas/local.ts';
@@ -76,7 +76,7 @@ export function isHalfBegun(host: MirrorHost, mirror: Mirror): boolean {
 }
 
 /** A rehearsal whose beginning a crash has interrupted is ended, so that the mirror copies again. */
-export function* rehearse(host: MirrorHost, job: Job, sync: MirrorSync, dryRun = false): Task<MirrorPromotion> {
+export function* rehearse(host: MirrorHost, run: Run, sync: MirrorSync, dryRun = false): Task<MirrorPromotion> {
   const { name, state, rehearsal } = sync.mirror;
   if (rehearsal?.phase === 'ending') checkNoRehearsal(sync.mirror);
   const used = host
@@ -91,9 +91,9 @@ export function* rehearse(host: MirrorHost, job: Job, sync: MirrorSync, dryRun =
     yield* checkReplaceable(host, sync.copying, 'A rehearsal keeps both until it ends.');
   const note = `This is a rehearsal. Nothing is copied until "callboard mirror resume ${name}" ends it, which deletes all that it has written.`;
   const impact = { ...NO_IMPACT, notes: [note] };
-  if (dryRun) return { ...(yield* previewPromotion(host, job, sync, { force: true })), impact };
+  if (dryRun) return { ...(yield* previewPromotion(host, run, sync, { force: true })), impact };
   if (rehearsal?.phase !== 'running') {
-    const failure = yield* attempt(prepare(host, job, sync));
+    const failure = yield* attempt(prepare(host, run, sync));
     if (failure instanceof MirrorError) {
       yield* attempt(endRehearsal(host, sync, rehearsal === undefined ? state : 'copying'));
       throw failure;
@@ -103,10 +103,10 @@ export function* rehearse(host: MirrorHost, job: Job, sync: MirrorSync, dryRun =
     const link = { ...(mirror as StoredLink), isTrial: true } as const;
     return host.changeTopic({ action: 'link', topic, mirror: link.id, link });
   });
-  return { ...(yield* promote(host, job, sync, { force: true })), impact };
+  return { ...(yield* promote(host, run, sync, { force: true })), impact };
 }
 
-function* prepare(host: MirrorHost, job: Job, sync: MirrorSync): Task {
+function* prepare(host: MirrorHost, run: Run, sync: MirrorSync): Task {
   const unfinished = yield* sync.finishPromotion();
   if (unfinished !== null) throw unfinished;
   const since = Math.floor(host.context.now());
@@ -120,7 +120,7 @@ function* prepare(host: MirrorHost, job: Job, sync: MirrorSync): Task {
   const { mirror, copying } = sync;
   function* duplicate(topic: Topic) {
     const replacement = yield* createReplacement(host, topic, duplicateOf(topic));
-    yield* duplicateRecords(host, topic, replacement, job.proceed);
+    yield* duplicateRecords(host, topic, replacement, run.proceed);
     yield* finishFilling(host, replacement);
     return [topic.id, replacement.id] as const;
   }
@@ -138,7 +138,7 @@ function* prepare(host: MirrorHost, job: Job, sync: MirrorSync): Task {
   }));
   yield* forgetSaved(host, mirror);
   yield* host.write([...saved, { key: mirrorKeys.idleUnits(mirror.id), json: JSON.stringify(idle) }]);
-  job.proceed('promoting the topics');
+  run.proceed('promoting the topics');
   yield* update(host, sync, { state: 'paused', rehearsal: { ...rehearsal, phase: 'running' } });
 }
 

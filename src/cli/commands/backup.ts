@@ -4,11 +4,11 @@ import type { Command } from 'commander';
 import { KEY_CHARS_MIN } from '../../backup/cipher.ts';
 import { Contents } from '../../backup/contents.ts';
 import { createBackup } from '../../backup/create.ts';
-import { type Job, JobProgress } from '../../backup/job.ts';
 import { BackupDamaged, type Manifest, objectsOf, sizeOf, WrongKey } from '../../backup/manifest.ts';
 import { pruneBackups } from '../../backup/prune.ts';
 import { restoreBackup, wholeRestoreImpact } from '../../backup/restore.ts';
 import { restoreTopics, WouldRepeat } from '../../backup/restore-topics.ts';
+import { type Run, RunProgress } from '../../backup/run.ts';
 import { type Origin, originOf, seriesOf } from '../../backup/series.ts';
 import { type Listed, openTarget, type Target } from '../../backup/target.ts';
 import { verifyBackup } from '../../backup/verify.ts';
@@ -83,14 +83,14 @@ const withNotes = (text: string, notes: readonly string[]): string =>
 async function usingTarget<T>(
   self: Command,
   { console: { errors, environment }, signal }: CommandContext,
-  work: (target: Target, job: Pick<Job, 'progress' | 'signal'>) => Promise<T>,
+  work: (target: Target, run: Pick<Run, 'progress' | 'signal'>) => Promise<T>,
 ): Promise<T> {
   const { to, from, endpoint, region, keyFile, timeout = '' } = self.opts<Record<string, string | undefined>>();
   const [key, retryMs] = [readKey(keyFile, environment.CALLBOARD_BACKUP_KEY), parseDuration(timeout)];
   const closing = new AbortController();
   const closed = AbortSignal.any([signal, closing.signal]);
   const target = await openTarget(to ?? from ?? '', { environment, endpoint, region, closed, key, retryMs });
-  const progress = new JobProgress();
+  const progress = new RunProgress();
   const line = (): string => `${progress.phase}${progress.total > 0 ? ` ${bar(progress.done, progress.total)}` : ''}`;
   const display = new Progress(errors, line);
   const reporter = errors.isTTY ? undefined : setInterval(() => errors.write(`${line()}\n`), REPORT_MS);
@@ -112,13 +112,13 @@ async function usingTarget<T>(
 async function usingCluster<T>(
   self: Command,
   context: CommandContext,
-  job: Pick<Job, 'progress' | 'signal'>,
-  work: (job: Job) => Promise<T>,
+  run: Pick<Run, 'progress' | 'signal'>,
+  work: (run: Run) => Promise<T>,
 ): Promise<T> {
   const timeoutMs = parseDuration(self.opts().timeout);
   try {
     return await withClient(self, context, Math.min(timeoutMs, CONNECT_MS), (client) =>
-      work({ ...job, client, timeoutMs, awaitsTransfers: !hasGivenTimeout(self) }),
+      work({ ...run, client, timeoutMs, awaitsTransfers: !hasGivenTimeout(self) }),
     );
   } catch (error) {
     if (error instanceof CallboardError && error.code === 'DATA_DAMAGED')
@@ -150,8 +150,8 @@ function create(context: CommandContext): Command {
     .option('--no-recheck', 'read only those that were modified since, which misses silent damage')
     .action(async () => {
       const { manifest, basedOn, notes, writtenBytes } = await usingTarget(self, context, (target, local) =>
-        usingCluster(self, context, local, async (job) => ({
-          ...(await createBackup(target, job, self.opts())),
+        usingCluster(self, context, local, async (run) => ({
+          ...(await createBackup(target, run, self.opts())),
           writtenBytes: target.writtenBytes,
         })),
       );
@@ -227,13 +227,13 @@ function verify(context: CommandContext): Command {
   return withTarget(self, 'from')
     .option('--id <backup>', 'only this backup')
     .action(async () => {
-      const results = await usingTarget(self, context, async (target, job) => {
+      const results = await usingTarget(self, context, async (target, run) => {
         const found: { id: string; state: 'intact' | Listed['state']; problem?: string }[] = [];
         const checked = new Map<string, number>();
         for (const id of await chosenIds(self, target)) {
           const backup = await target.describe(id);
           try {
-            if (backup.state === 'complete') await verifyBackup(target, backup.manifest, job, checked);
+            if (backup.state === 'complete') await verifyBackup(target, backup.manifest, run, checked);
             found.push(backup.state === 'complete' ? { id, state: 'intact' } : backup);
           } catch (error) {
             if (!(error instanceof BackupDamaged)) throw error;
@@ -267,10 +267,10 @@ function prune(context: CommandContext): Command {
     .option('--dry-run', 'only show what would be removed')
     .action(async ({ keep: count, cluster, unfinished, dryRun = false }) => {
       const keep = parseCount(count, cluster === undefined ? 1 : 0, 'number of backups to keep');
-      const pruned = await usingTarget(self, context, async (target, job) => {
+      const pruned = await usingTarget(self, context, async (target, run) => {
         // A folder without backups may be something else, whose files must stay.
         await chosenIds(self, target);
-        return pruneBackups(target, job, { keep, cluster, unfinished, dryRun });
+        return pruneBackups(target, run, { keep, cluster, unfinished, dryRun });
       });
       const { removed, kept, freedBytes, notes } = pruned;
       const total = `${counted(removed.length, 'backup')} and ${showSize(freedBytes)}, leaving ${kept.length}.`;
@@ -319,15 +319,15 @@ async function manifestToRestore(self: Command, target: Target): Promise<Manifes
   throw new CommandError(EXIT.failed, `backup ${ids.at(-1)} is unfinished: it is still running or was interrupted`);
 }
 
-async function restoreChosen(self: Command, target: Target, manifest: Manifest, job: Job) {
+async function restoreChosen(self: Command, target: Target, manifest: Manifest, run: Run) {
   const { topics, queues, plugins, as, consumers, retention, ignoreMirrorKeys, dryRun } = self.opts();
   if ((topics ?? queues ?? plugins) === undefined) {
-    const notes = await restoreBackup(target, manifest, job, { retention, ignoreMirrorKeys, dryRun });
+    const notes = await restoreBackup(target, manifest, run, { retention, ignoreMirrorKeys, dryRun });
     const what = `backup ${manifest.id}: ${contentsOf(manifest)}.`;
     return { ...summaryOf(manifest), notes, impact: wholeRestoreImpact(manifest), what };
   }
   const choice = { topics, queues, plugins, as, consumers, retention, dryRun };
-  const { subjects, ...result } = await restoreTopics(target, manifest, job, choice);
+  const { subjects, ...result } = await restoreTopics(target, manifest, run, choice);
   const what = `${subjects.join(', ') || 'nothing'} from backup ${manifest.id}: ${showSize(result.bytes)}.`;
   return { ...summaryOf(manifest), ...result, topics: result.restored.length, what };
 }
@@ -378,7 +378,7 @@ function restore(context: CommandContext): Command {
       const { what, impact, ...result } = await usingTarget(self, context, async (target, local) => {
         const chosen = await manifestToRestore(self, target);
         try {
-          return await usingCluster(self, context, local, (job) => restoreChosen(self, target, chosen, job));
+          return await usingCluster(self, context, local, (run) => restoreChosen(self, target, chosen, run));
         } catch (error) {
           if (error instanceof BackupDamaged) throw damaged(chosen.id, error.message);
           if (error instanceof WouldRepeat) throw refusedRepeats(error);

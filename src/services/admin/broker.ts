@@ -10,11 +10,11 @@ import type { ArchivePage, ArchiveQuery } from '../../model/remote.ts';
 import type { DocumentNamespace } from '../../model/state-kinds.ts';
 import type { MonitorQuery, MonitorResults } from '../../requests/monitoring.ts';
 import type { ControlRequest, ReplyOf } from '../../requests/request.ts';
-import type { JobRequest, JobResponse } from '../../schemas/jobs.ts';
+import type { SchemaCall, SchemaCallResult } from '../../schemas/functions.ts';
 import type { Settings } from '../../settings/settings.ts';
 
 export interface SchemaProcess {
-  send(request: JobRequest): void;
+  send(request: SchemaCall): void;
   kill(reason: string): void;
   /** Resolves with the reason. */
   readonly ended: Promise<string>;
@@ -30,7 +30,7 @@ export interface AdminHost {
   readonly searchArchive?: ((query: ArchiveQuery) => Promise<ArchivePage<Message>>) | undefined;
   readonly startSchemaProcess: (
     memoryBytes: number,
-    receive: (response: JobResponse) => void,
+    receive: (response: SchemaCallResult) => void,
   ) => Promise<SchemaProcess>;
   /** True on the cluster's controller and on a standalone node. */
   isController(): boolean;

@@ -9,7 +9,7 @@ import { connectAsync } from 'mqtt';
 import { restoreTopics } from '../../../src/backup/restore-topics.ts';
 import { connect } from '../../../src/client/index.ts';
 import type { Request } from '../../../src/requests/request.ts';
-import { backup, contentsOf, jobOf, newestIn, start, targetOf } from '../../support/backup/support.ts';
+import { backup, contentsOf, newestIn, runOf, start, targetOf } from '../../support/backup/support.ts';
 import { restoreFolder } from '../../support/compatibility/fixtures.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
@@ -147,7 +147,7 @@ test('a running worker runs no finished job again', async (t) => {
   await using own = await connect({ server, user: 'admin', password: PASSWORD });
   const jobs = own.jobs<{ send(data: object): void }>('letters', { onError() {} });
   const runs: string[] = [];
-  jobs.work((job) => void runs.push(job.id)).catch(() => undefined);
+  jobs.work((run) => void runs.push(run.id)).catch(() => undefined);
   for (const id of 'ab') await (await jobs.add('send', {}, { id })).result();
   await backUp();
   await admin.deleteTopic('letters');
@@ -191,7 +191,7 @@ test('a restore that is interrupted before any step can be repeated, and keeps t
       (request.call === 'restore' ? request.action : request.call) === step &&
       request.call !== 'offsets' &&
       Promise.reject(new Error('stop'));
-    await t.throwsAsync(restoreTopics(target, manifest, jobOf(client, stop), { topics: ['prices'] }), {
+    await t.throwsAsync(restoreTopics(target, manifest, runOf(client, stop), { topics: ['prices'] }), {
       message: 'stop',
     });
     await send('prices', '+');

@@ -9,9 +9,9 @@ import {
   backup,
   contentsOf,
   flipBit,
-  jobOf,
   messages,
   newestIn,
+  runOf,
   start,
   targetOf,
   temporaryFolder,
@@ -124,7 +124,7 @@ test('single topics return to a running node at their offsets, with only their c
 
   const target = await targetOf(folder);
   let appends = 0;
-  const interrupted = jobOf(
+  const interrupted = runOf(
     client,
     ({ call }) => call === 'appendAt' && ++appends > 5 && Promise.reject(new Error('stop')),
   );
@@ -159,7 +159,7 @@ test('a single topic keeps a transaction whose commit was decided, but whose mar
     await target.write(shorter, bytes);
     return { ...log, end, pieces: [shorter] };
   });
-  await restoreTopics(target, { ...manifest, logs: await Promise.all(logs) }, jobOf(client, Boolean), {
+  await restoreTopics(target, { ...manifest, logs: await Promise.all(logs) }, runOf(client, Boolean), {
     topics: ['ledger'],
     as: 'copy',
   });

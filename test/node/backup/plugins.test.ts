@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import anyTest from 'ava';
 import { createBackup } from '../../../src/backup/create.ts';
 import { restoreBackup } from '../../../src/backup/restore.ts';
-import { backedUpTopic, contentsOf, jobOf, start, targetOf, temporaryFolder } from '../../support/backup/support.ts';
+import { backedUpTopic, contentsOf, runOf, start, targetOf, temporaryFolder } from '../../support/backup/support.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
@@ -28,7 +28,7 @@ for (const engine of ['local', 'memory'] as const)
       (
         await createBackup(
           target,
-          jobOf(before.client, () => undefined),
+          runOf(before.client, () => undefined),
         )
       ).manifest;
     const source = await before.admin.createTopic('parcels', { settings: { engine } });
@@ -41,7 +41,7 @@ for (const engine of ['local', 'memory'] as const)
     await restoreBackup(
       target,
       { ...earlier, logs },
-      jobOf(after.client, () => undefined),
+      runOf(after.client, () => undefined),
     );
     t.is(await route(after, 'd'), 'abcd');
     if (engine === 'memory') return;

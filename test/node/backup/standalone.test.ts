@@ -11,8 +11,8 @@ import {
   backup,
   contentsOf,
   flipBit,
-  jobOf,
   messages,
+  runOf,
   start,
   targetOf,
   temporaryFolder,
@@ -32,7 +32,7 @@ test.serial('a backup is incremental, refuses damage, and survives interruptions
   const stop = (call: string, after: number) => (request: Request) => {
     if (request.call === call && after-- === 0) throw new Error('interrupted');
   };
-  await t.throwsAsync(createBackup(await targetOf(folder), jobOf(source.client, stop('readLog', 0))));
+  await t.throwsAsync(createBackup(await targetOf(folder), runOf(source.client, stop('readLog', 0))));
   const second = (await source.run('create', '--to', folder)).json;
   t.is(second.basedOn, first.id);
   t.true(second.writtenBytes < 10_000);
@@ -61,7 +61,7 @@ test.serial('a backup is incremental, refuses damage, and survives interruptions
   }
   t.deepEqual(await empty.admin.listTopics(), []);
 
-  await t.throwsAsync(restoreBackup(target, newest.manifest, jobOf(empty.client, stop('appendAt', 9))));
+  await t.throwsAsync(restoreBackup(target, newest.manifest, runOf(empty.client, stop('appendAt', 9))));
   await empty.stop();
   const restored = await start(t, { data: empty.data });
   await t.throwsAsync(restored.admin.createTopic('early'), { message: /restore of backup .* has not finished/ });
@@ -131,7 +131,7 @@ test.serial('what changes during a backup neither loses a message nor tears a tr
   let changing: Promise<void> | undefined;
   const { notes } = await createBackup(
     await targetOf(folder),
-    jobOf(client, ({ call }) => {
+    runOf(client, ({ call }) => {
       if (call === 'readLog') changing ??= changeEverything();
       return call === 'readLog' && changing;
     }),

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { JobProgress } from '../../../src/backup/job.ts';
 import { pruneBackups } from '../../../src/backup/prune.ts';
+import { RunProgress } from '../../../src/backup/run.ts';
 import { openTarget } from '../../../src/backup/target.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { openStore } from '../../../src/services/remote/stores/open.ts';
@@ -175,14 +175,14 @@ test('a folder store keeps its objects from other local users', async (t) => {
 
 test('a prune deletes the temporary files of backups, unless one may be running', async (t) => {
   const root = folder(t);
-  const job = { progress: new JobProgress(), signal: new AbortController().signal };
-  const target = await openTarget(root, { environment: {}, closed: job.signal });
+  const run = { progress: new RunProgress(), signal: new AbortController().signal };
+  const target = await openTarget(root, { environment: {}, closed: run.signal });
   await target.start('1');
   mkdirSync(join(root, 'data'));
   for (const path of [`data/.${'a'.repeat(64)}.1`, 'backups/.1.json', 'data/.foreign'])
     writeFileSync(join(root, `${path}.0123456789ab.tmp`), 'part');
   const leftBy = async (options: object) => {
-    await pruneBackups(target, job, { keep: 1, ...options });
+    await pruneBackups(target, run, { keep: 1, ...options });
     return readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.tmp'));
   };
   t.is((await leftBy({})).length, 3);

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { createBackup } from '../../../src/backup/create.ts';
-import { type Job, JobProgress } from '../../../src/backup/job.ts';
 import type { Manifest } from '../../../src/backup/manifest.ts';
+import { type Run, RunProgress } from '../../../src/backup/run.ts';
 import { openTarget, type Target } from '../../../src/backup/target.ts';
 import { readMetadata, topicsOf } from '../../../src/backup/verify.ts';
 import { cli } from '../../../src/cli/index.ts';
@@ -69,15 +69,15 @@ export async function start(t: ExecutionContext, options: NodeOptions = {}) {
   return { data, server, url, kafkaPort, client, admin: client.admin(), producer: client.producer(), run, stop };
 }
 
-/** A job whose requests pass through `before`, which may act on the cluster or throw. */
-export const jobOf = (client: Client, before: (request: Request) => unknown): Job => ({
+/** A run whose requests pass through `before`, which may act on the cluster or throw. */
+export const runOf = (client: Client, before: (request: Request) => unknown): Run => ({
   client: {
     async call(request, options) {
       await before(request);
       return client.call(request, options);
     },
   },
-  progress: new JobProgress(),
+  progress: new RunProgress(),
   timeoutMs: 60_000,
   signal: new AbortController().signal,
 });
@@ -105,7 +105,7 @@ export async function backedUpTopic(t: ExecutionContext, client: Client, name: s
   const target = await targetOf(temporaryFolder(t));
   const { manifest } = await createBackup(
     target,
-    jobOf(client, () => undefined),
+    runOf(client, () => undefined),
   );
   return topicsOf(await readMetadata(target, manifest)).find((topic) => topic.name === name) as Topic;
 }

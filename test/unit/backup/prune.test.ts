@@ -2,9 +2,9 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { JobProgress } from '../../../src/backup/job.ts';
 import type { Manifest } from '../../../src/backup/manifest.ts';
 import { type PruneOptions, pruneBackups } from '../../../src/backup/prune.ts';
+import { RunProgress } from '../../../src/backup/run.ts';
 import { Target } from '../../../src/backup/target.ts';
 import { Uploads } from '../../../src/backup/uploads.ts';
 import { type ObjectStore, StoreError } from '../../../src/services/remote/stores/store.ts';
@@ -52,7 +52,7 @@ async function backUp(target: Target, id: string, content = id, more: Partial<Ma
 }
 
 const prune = (target: Target, options: PruneOptions) =>
-  pruneBackups(target, { progress: new JobProgress(), signal: new AbortController().signal }, options);
+  pruneBackups(target, { progress: new RunProgress(), signal: new AbortController().signal }, options);
 
 const dataIn = (objects: Objects): string[] => [...objects.keys()].filter((key) => key.startsWith('data/'));
 

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { runTask, type Task, wait } from '../../../actors/messaging/task.ts';
 import { attempt, MirrorHost } from '../../../actors/mirror/host.ts';
-import { type Job, Jobs } from '../../../actors/mirror/manager/jobs.ts';
+import { type Run, Runs } from '../../../actors/mirror/manager/runs.ts';
 import { World } from '../../../runtime/simulated/world.ts';
 import * as functions from '../../../src/node/pool-functions.ts';
 
@@ -11,9 +11,9 @@ function takesEffect(stallMs: number): boolean {
   const { clock, random } = new World({ seed: 1, functions });
   const sleep = (ms: number): Task => wait((done) => clock.after(ms, done));
   const context = { random, monotonic: () => clock.monotonic() };
-  const commands = new Jobs({ context, client: clock, sleep, spawn: MirrorHost.prototype.spawn } as never);
+  const commands = new Runs({ context, client: clock, sleep, spawn: MirrorHost.prototype.spawn } as never);
   let hasEffect = false;
-  function* command(job: Job): Task {
+  function* command(job: Run): Task {
     yield* sleep(2_000);
     yield* job.commit();
     hasEffect = true;

@@ -1,33 +1,36 @@
-/** What work on schemas costs: the limits and turns of jobs, and registration in a large registry. */
+/** What work on schemas costs: the limits and turns of calls, and registration in a large registry. */
 import test, { type ExecutionContext } from 'ava';
 import { startWorkerProcess } from '../../../runtime/processes/worker-process.ts';
 import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import type { Schema } from '../../../src/model/metadata/schemas.ts';
 import { deleteVersions, findVersion, register } from '../../../src/schemas/changes.ts';
 import { Fingerprints } from '../../../src/schemas/fingerprints.ts';
-import { JobFailure, performJob, type RunJob } from '../../../src/schemas/jobs.ts';
+import { performCall, type RunSchemaCall, SchemaFailure } from '../../../src/schemas/functions.ts';
 import { documentWrite, Registry } from '../../../src/schemas/registry.ts';
-import { JOB_LIMITS, JobQueue } from '../../../src/services/admin/schemas/job-queue.ts';
+import { CALL_LIMITS, SchemaCalls } from '../../../src/services/admin/schemas/schema-calls.ts';
 
 const json = (schema: object) => ({ schemaType: 'JSON', text: JSON.stringify(schema), references: [] }) as const;
 const avro = (schema: object) => ({ ...json(schema), schemaType: 'AVRO' }) as const;
 
-function queueOf(t: ExecutionContext, limits = JOB_LIMITS): JobQueue {
+function queueOf(t: ExecutionContext, limits = CALL_LIMITS): SchemaCalls {
   const module = new URL('../../../src/node/schema-process.ts', import.meta.url);
-  const queue = new JobQueue(async (memoryBytes, receive) => startWorkerProcess(module, memoryBytes, receive), limits);
+  const queue = new SchemaCalls(
+    async (memoryBytes, receive) => startWorkerProcess(module, memoryBytes, receive),
+    limits,
+  );
   t.teardown(() => queue.close());
   return queue;
 }
 
-test('a job that never ends is stopped, and the next one runs', async (t) => {
-  const run = queueOf(t, { ...JOB_LIMITS, timeMs: 4_000 }).runnerFor('user');
+test('a call that never ends is stopped, and the next one runs', async (t) => {
+  const run = queueOf(t, { ...CALL_LIMITS, timeMs: 4_000 }).runnerFor('user');
   const endless = run(
     'compare',
     json({ patternProperties: { '^(a+)+$': false } }),
     json({ properties: { [`${'a'.repeat(60)}!`]: {} } }),
   );
   const next = run('decode', avro({ type: 'int' }), Buffer.of(2));
-  await t.throwsAsync(endless, { instanceOf: JobFailure, message: /took more than 4000 ms/ });
+  await t.throwsAsync(endless, { instanceOf: SchemaFailure, message: /took more than 4000 ms/ });
   t.is(await next, '1');
 });
 
@@ -52,16 +55,16 @@ test('users take turns, and a decoded value has a size limit', async (t) => {
   });
 });
 
-/** A registry without a node, which counts the schemas that its jobs parse. */
+/** A registry without a node, which counts the schemas that its calls parse. */
 function localRegistry() {
   const registry = new Registry();
   const counts = { parsed: 0 };
   const run = (async (name, ...args) => {
     counts.parsed += Array.isArray(args[0]) ? args[0].length : 1;
-    const { result, error } = await performJob({ name, args });
-    if (error !== undefined) throw new JobFailure(error);
+    const { result, error } = await performCall({ name, args });
+    if (error !== undefined) throw new SchemaFailure(error);
     return result;
-  }) as RunJob;
+  }) as RunSchemaCall;
   const workspace = { registry, fingerprints: new Fingerprints(), run };
   const write = (writes: readonly DocumentWrite[]): void => {
     const version = registry.version + 1;

@@ -4,7 +4,7 @@ import { CLUSTER } from '../../../model/access.ts';
 import { checkName, isInternal } from '../../../model/topic.ts';
 import { FRAME_BYTES, schemaIdOf } from '../../../model/values/layout.ts';
 import { bind, type Workspace } from '../../../schemas/changes.ts';
-import { JobFailure } from '../../../schemas/jobs.ts';
+import { SchemaFailure } from '../../../schemas/functions.ts';
 import { documentWrite, type Registry } from '../../../schemas/registry.ts';
 import { type Api, type JsonText, oneOf } from '../api.ts';
 import { invalid, notFound } from '../errors.ts';
@@ -35,7 +35,7 @@ async function decode({ registry, run }: Workspace, visibility: Visibility, payl
   visibility.requireSchema(id);
   const source = registry.source(registry.schema(id));
   const value = await run('decode', source, payload.subarray(FRAME_BYTES)).catch((error: unknown) => {
-    throw error instanceof JobFailure
+    throw error instanceof SchemaFailure
       ? invalid('value', `cannot be decoded with schema ${id}: ${error.message}`)
       : error;
   });

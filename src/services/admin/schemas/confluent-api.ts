@@ -20,7 +20,7 @@ import {
   register,
   type Workspace,
 } from '../../../schemas/changes.ts';
-import { JobFailure } from '../../../schemas/jobs.ts';
+import { SchemaFailure } from '../../../schemas/functions.ts';
 import { documentWrite, RegistryError, type SubjectsVersion } from '../../../schemas/registry.ts';
 import { type Api, oneOf, validated } from '../api.ts';
 import { mapConcurrently } from '../broker.ts';
@@ -86,7 +86,7 @@ async function schemaJson({ registry, query, run }: Call, id: number): Promise<S
   const wanted = query.format === 'serialized' ? 'serialized' : 'text';
   if (schema.schemaType !== 'PROTOBUF' || isSerialized(schema.schema) === (wanted === 'serialized')) return schema;
   const converted = await run('convertProtobuf', registry.source(schema), wanted).catch((error: unknown) => {
-    throw error instanceof JobFailure
+    throw error instanceof SchemaFailure
       ? new RegistryError('invalidSchema', `Cannot convert schema ${id}: ${error.message}`)
       : error;
   });

@@ -9,7 +9,7 @@ import { Fingerprints } from '../../../schemas/fingerprints.ts';
 import { Layouts } from '../../../schemas/layouts.ts';
 import { documentWrite, Registry, RegistryError, type RegistryUpdate } from '../../../schemas/registry.ts';
 import type { Broker } from '../broker.ts';
-import { JobQueue } from './job-queue.ts';
+import { SchemaCalls } from './schema-calls.ts';
 
 const ATTEMPTS_MAX = 50;
 const CONFLICT_WAIT_MS_MAX = 50;
@@ -18,12 +18,12 @@ export class RegistryStore {
   readonly #broker: Broker;
   readonly #registry = new Registry();
   readonly #fingerprints = new Fingerprints();
-  readonly #jobs: JobQueue;
+  readonly #calls: SchemaCalls;
   #lastChange: Promise<unknown> = Promise.resolve();
 
   constructor(broker: Broker) {
     this.#broker = broker;
-    this.#jobs = new JobQueue(broker.host.startSchemaProcess);
+    this.#calls = new SchemaCalls(broker.host.startSchemaProcess);
   }
 
   /** The result is the same object each time, so it can change while its user waits for something. */
@@ -35,14 +35,14 @@ export class RegistryStore {
   }
 
   async workspaceOf({ user }: Principal): Promise<Workspace> {
-    return { registry: await this.read(), fingerprints: this.#fingerprints, run: this.#jobs.runnerFor(user) };
+    return { registry: await this.read(), fingerprints: this.#fingerprints, run: this.#calls.runnerFor(user) };
   }
 
   /** For one request. The schema process parses the schemas. */
   layoutsFor({ user }: Principal): Layouts {
     return new Layouts(
       () => this.read(),
-      (source) => this.#jobs.runnerFor(user)('layout', source),
+      (source) => this.#calls.runnerFor(user)('layout', source),
     );
   }
 
@@ -53,7 +53,7 @@ export class RegistryStore {
       const { version, guardVersion } = workspace.registry;
       return { version, guardVersion, ...(await decide(workspace)) };
     };
-    // The costly first attempt does not hold up other changes. Later ones find the results of its jobs in the cache.
+    // The costly first attempt does not hold up other changes. Later ones find the results of its calls in the cache.
     let change = await propose();
     if (change.writes.length === 0) return change.result;
     const result = this.#lastChange.then(async () => {
@@ -69,7 +69,7 @@ export class RegistryStore {
   }
 
   close(): void {
-    this.#jobs.close();
+    this.#calls.close();
   }
 
   /** Returns false if the registry no longer has the version that the change was decided on. */

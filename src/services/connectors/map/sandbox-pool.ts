@@ -26,7 +26,7 @@ export interface SandboxRequest {
   readonly resultsMax: number;
 }
 
-interface Job {
+interface Call {
   readonly user: object;
   readonly request: SandboxRequest;
   readonly since: number;
@@ -36,14 +36,14 @@ interface Job {
 
 interface Member {
   readonly process: WorkerProcess<SandboxRequest>;
-  state: 'starting' | 'idle' | Job;
+  state: 'starting' | 'idle' | Call;
   idleTimer?: NodeJS.Timeout;
 }
 
 /** Each user has one request at a time, so there are never more processes than users. */
 export class SandboxPool {
   readonly #members = new Set<Member>();
-  readonly #waiting: Job[] = [];
+  readonly #waiting: Call[] = [];
   #growTimer: NodeJS.Timeout | undefined;
   #startedAt = 0;
 
@@ -58,7 +58,7 @@ export class SandboxPool {
   /** Fails the user's request, and ends the processes that then have no work. */
   release(user: object): void {
     const error = new Error('the connector has stopped');
-    const index = this.#waiting.findIndex((job) => job.user === user);
+    const index = this.#waiting.findIndex((call) => call.user === user);
     if (index >= 0) this.#waiting.splice(index, 1)[0]?.reject(error);
     for (const member of this.#members) {
       const { state } = member;
@@ -72,11 +72,11 @@ export class SandboxPool {
   #dispatch(): void {
     clearTimeout(this.#growTimer);
     for (const member of this.#members) {
-      const job = member.state === 'idle' && this.#waiting.shift();
-      if (!job) continue;
+      const call = member.state === 'idle' && this.#waiting.shift();
+      if (!call) continue;
       clearTimeout(member.idleTimer);
-      member.state = job;
-      member.process.send(job.request);
+      member.state = call;
+      member.process.send(call.request);
     }
     const [oldest] = this.#waiting;
     if (oldest === undefined || [...this.#members].some(({ state }) => state === 'starting')) return;

@@ -5,7 +5,7 @@ import { createBackup } from '../../../../src/backup/create.ts';
 import { restoreTopics } from '../../../../src/backup/restore-topics.ts';
 import { connect } from '../../../../src/client/index.ts';
 import type { Request } from '../../../../src/requests/request.ts';
-import { jobOf, targetOf, temporaryFolder } from '../../../support/backup/support.ts';
+import { runOf, targetOf, temporaryFolder } from '../../../support/backup/support.ts';
 import { startCluster } from '../../../support/start.ts';
 import { until } from '../../../support/until.ts';
 
@@ -15,7 +15,7 @@ test('a crash during the merge stops no other queue, and a repeated restore is e
   await using client = await connect({ servers: cluster.servers });
   const admin = client.admin();
   const target = await targetOf(temporaryFolder(t));
-  const job = jobOf(client, () => undefined);
+  const run = runOf(client, () => undefined);
   const send = (topic: string) =>
     client
       .producer()
@@ -38,7 +38,7 @@ test('a crash during the merge stops no other queue, and a repeated restore is e
 
   // The delays spread the crashes over the suspension, the merge and its end.
   for (const delayMs of [50, 200, 600]) {
-    const { manifest } = await createBackup(target, job);
+    const { manifest } = await createBackup(target, run);
     await admin.deleteTopic('orders');
     const stop = new AbortController();
     let crashed: Promise<unknown> | undefined;
@@ -53,11 +53,11 @@ test('a crash during the merge stops no other queue, and a repeated restore is e
     };
     const choice = { topics: ['orders'] };
     await Promise.allSettled([
-      restoreTopics(target, manifest, { ...jobOf(client, watch), signal: stop.signal }, choice),
+      restoreTopics(target, manifest, { ...runOf(client, watch), signal: stop.signal }, choice),
     ]);
     await crashed;
     t.is(await unfinishedIn('other'), 22);
-    await restoreTopics(target, manifest, job, choice);
+    await restoreTopics(target, manifest, run, choice);
     t.is(await unfinishedIn('orders'), 22);
     t.is((await admin.scheduled.list({ topic: 'orders' })).length, 1);
   }

@@ -4,9 +4,9 @@ import { restoreTopics } from '../../../../src/backup/restore-topics.ts';
 import { connect } from '../../../../src/client/index.ts';
 import {
   contentsOf,
-  jobOf,
   messages,
   newestIn,
+  runOf,
   start,
   targetOf,
   temporaryFolder,
@@ -27,8 +27,8 @@ test.serial('the restore of a single topic outlasts the loss of a node', async (
   await client.producer().send({ topic: 'other', value: 'takes the ids' });
   const target = await targetOf(folder);
   let appends = 0;
-  const job = jobOf(client, ({ call }) => call === 'appendAt' && ++appends === 12 && cluster.kill(2));
-  await restoreTopics(target, await newestIn(target), job, { topics: ['orders'] });
+  const run = runOf(client, ({ call }) => call === 'appendAt' && ++appends === 12 && cluster.kill(2));
+  await restoreTopics(target, await newestIn(target), run, { topics: ['orders'] });
   await cluster.restart(2);
   await cluster.kill(3);
   await client.producer().send({ topic: 'orders', partition: 5, value: 'next' });

@@ -7,8 +7,8 @@ import { formatOf, type TypedSource } from './registry.ts';
 
 const DECODED_CHARS_MAX = 4 * MIB;
 
-/** A job refused its input, or exceeded its time or memory. */
-export class JobFailure extends Error {}
+/** A call refused its input, or exceeded its time or memory. */
+export class SchemaFailure extends Error {}
 
 const fingerprintOf = async (source: TypedSource): Promise<string> =>
   createHash('sha256')
@@ -22,7 +22,7 @@ function jsonChars(value: unknown): number {
   return Object.entries(value).reduce((sum, [key, member]) => sum + key.length + 3 + jsonChars(member), 0);
 }
 
-export const JOBS = {
+export const SCHEMA_FUNCTIONS = {
   /** Validates a submitted schema, and returns a hash that is the same for all its spellings. */
   async check(source: TypedSource): Promise<string> {
     if (source.schemaType !== 'PROTOBUF' && nestsTooDeep(source.text))
@@ -56,28 +56,28 @@ export const JOBS = {
   },
 };
 
-export type JobName = keyof typeof JOBS;
-/** @throws JobFailure, or another error if the job could not be started. */
-export type RunJob = <Name extends JobName>(
+export type SchemaFunctionName = keyof typeof SCHEMA_FUNCTIONS;
+/** @throws SchemaFailure, or another error if the call could not be started. */
+export type RunSchemaCall = <Name extends SchemaFunctionName>(
   name: Name,
-  ...args: Parameters<(typeof JOBS)[Name]>
-) => ReturnType<(typeof JOBS)[Name]>;
+  ...args: Parameters<(typeof SCHEMA_FUNCTIONS)[Name]>
+) => ReturnType<(typeof SCHEMA_FUNCTIONS)[Name]>;
 
-export interface JobRequest {
-  readonly name: JobName;
+export interface SchemaCall {
+  readonly name: SchemaFunctionName;
   readonly args: readonly unknown[];
 }
 /** The first response has no members, and says that the process has started. */
-export interface JobResponse {
+export interface SchemaCallResult {
   readonly result?: unknown;
   readonly error?: string;
 }
 
 const ERROR_CHARS_MAX = 1_000;
 
-export async function performJob({ name, args }: JobRequest): Promise<JobResponse> {
+export async function performCall({ name, args }: SchemaCall): Promise<SchemaCallResult> {
   try {
-    return { result: await (JOBS[name] as (...args: unknown[]) => Promise<unknown>)(...args) };
+    return { result: await (SCHEMA_FUNCTIONS[name] as (...args: unknown[]) => Promise<unknown>)(...args) };
   } catch (error) {
     const { message } = error as Error;
     return { error: /call stack/.test(message) ? 'it is nested too deeply' : message.slice(0, ERROR_CHARS_MAX) };

@@ -6,8 +6,8 @@ import type { ReplyOf, Request } from '../requests/request.ts';
 const CONCURRENCY = 4;
 const RETRY_MS: readonly [least: number, most: number] = [50, 300];
 
-/** The job updates it, and its owner shows it. */
-export class JobProgress {
+/** The run updates it, and its owner shows it. */
+export class RunProgress {
   phase = 'starting';
   done = 0;
   total = 0;
@@ -19,9 +19,9 @@ export class JobProgress {
   }
 }
 
-export interface Job {
+export interface Run {
   readonly client: Pick<Client, 'call'>;
-  readonly progress: JobProgress;
+  readonly progress: RunProgress;
   /** How long one request is retried. */
   readonly timeoutMs: number;
   /** An attempt may take longer while its data is moving. */
@@ -30,20 +30,20 @@ export interface Job {
 }
 
 /** Every request of a backup or restore can be repeated. */
-export async function call<R extends Request>(job: Job, request: R): Promise<ReplyOf<R['call']>> {
-  const { client, timeoutMs, signal } = job;
+export async function call<R extends Request>(run: Run, request: R): Promise<ReplyOf<R['call']>> {
+  const { client, timeoutMs, signal } = run;
   const deadline = performance.now() + timeoutMs;
   for (;;) {
     try {
-      return await client.call(request, job.awaitsTransfers ? { signal } : { timeoutMs, signal });
+      return await client.call(request, run.awaitsTransfers ? { signal } : { timeoutMs, signal });
     } catch (error) {
       if (!(error instanceof CallboardError && error.retryable) || performance.now() >= deadline) throw error;
     }
-    await pause(job);
+    await pause(run);
   }
 }
 
-export const pause = ({ signal }: Job): Promise<void> =>
+export const pause = ({ signal }: Run): Promise<void> =>
   sleep(RETRY_MS[0] + Math.random() * (RETRY_MS[1] - RETRY_MS[0]), undefined, { signal });
 
 /** Works on a few items at a time. The first failure aborts the signal, and is thrown once the others have ended. */

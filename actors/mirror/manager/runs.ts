@@ -5,7 +5,7 @@ import type { Task } from '../../messaging/task.ts';
 import { freshUuid } from '../../uuid.ts';
 import { MirrorError, type MirrorHost } from '../host.ts';
 
-export interface Job {
+export interface Run {
   /** Reports progress. Throws if the client has stopped waiting. */
   proceed(doing: string): void;
   /** Precedes the step that has an effect. Returns while a request is waiting, whose client then stays for the outcome. */
@@ -26,21 +26,21 @@ const POLL_MS = 500;
 const GRACE_MS = 10_000;
 const AWAITED_CHECK_MS = 10;
 const KEPT_MS = 60_000;
-const JOBS_MAX = 256;
+const RUNS_MAX = 256;
 
-export class Jobs {
+export class Runs {
   readonly #host: MirrorHost;
-  readonly #jobs = new Map<string, Running>();
+  readonly #runs = new Map<string, Running>();
 
   constructor(host: MirrorHost) {
     this.#host = host;
   }
 
-  *start(make: (job: Job) => Task<unknown>): Task<MirrorReply> {
+  *start(make: (run: Run) => Task<unknown>): Task<MirrorReply> {
     const { context } = this.#host;
-    for (const [id, { wantedUntil }] of this.#jobs)
-      if (wantedUntil + KEPT_MS < context.monotonic()) this.#jobs.delete(id);
-    if (this.#jobs.size >= JOBS_MAX) throw new MirrorError(fault('OVERLOADED', 'too many mirror commands are running'));
+    for (const [id, { wantedUntil }] of this.#runs)
+      if (wantedUntil + KEPT_MS < context.monotonic()) this.#runs.delete(id);
+    if (this.#runs.size >= RUNS_MAX) throw new MirrorError(fault('OVERLOADED', 'too many mirror commands are running'));
     const id = freshUuid(context.random);
     const running: Running = {
       progress: 'starting',
@@ -58,20 +58,20 @@ export class Jobs {
       for (; !running.isAwaited; yield* host.sleep(AWAITED_CHECK_MS)) proceed(running.progress);
       running.progress = COMMITTING;
     }
-    this.#jobs.set(id, running);
+    this.#runs.set(id, running);
     running.outcome = this.#host.spawn(make({ proceed, commit }));
     return yield* this.wait(id);
   }
 
   *wait(id: string): Task<MirrorReply> {
-    const running = this.#jobs.get(id);
+    const running = this.#runs.get(id);
     if (!running?.outcome) throw new MirrorError(fault('UNAVAILABLE', 'a failover has interrupted the command'));
     running.wantedUntil = this.#host.context.monotonic() + POLL_MS;
     running.isAwaited = true;
     const finished = yield* running.outcome(POLL_MS);
     running.isAwaited = false;
     if (finished === undefined) return { call: 'mirror', progress: running.progress, job: id };
-    this.#jobs.delete(id);
+    this.#runs.delete(id);
     if (finished.outcome instanceof MirrorError) throw finished.outcome;
     return { call: 'mirror', result: JSON.stringify(finished.outcome) };
   }

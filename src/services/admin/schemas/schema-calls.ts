@@ -1,50 +1,56 @@
 /**
- * Runs schema jobs one at a time in a child process, away from the thread that serves logins and health checks. Users
- * take turns, so one user's costly schemas delay another's job by at most one job each.
+ * Runs schema calls one at a time in a child process, away from the thread that serves logins and health checks. Users
+ * take turns, so one user's costly schemas delay another's call by at most one call each.
  */
 import { createHash } from 'node:crypto';
 import { CallboardError } from '../../../client/errors.ts';
 import { MIB } from '../../../model/limits.ts';
-import { JobFailure, type JobName, type JobRequest, type JobResponse, type RunJob } from '../../../schemas/jobs.ts';
+import {
+  type RunSchemaCall,
+  type SchemaCall,
+  type SchemaCallResult,
+  SchemaFailure,
+  type SchemaFunctionName,
+} from '../../../schemas/functions.ts';
 import type { AdminHost, SchemaProcess } from '../broker.ts';
 
-export const JOB_LIMITS = { timeMs: 10_000, memoryBytes: 256 * MIB };
+export const CALL_LIMITS = { timeMs: 10_000, memoryBytes: 256 * MIB };
 const START_MS_MAX = 50_000;
 const IDLE_MS = 30_000;
-/** Jobs outlive requests that were aborted, so the port's limits do not bound their number. */
-const USER_JOBS_MAX = 128;
+/** Calls outlive requests that were aborted, so the port's limits do not bound their number. */
+const USER_CALLS_MAX = 128;
 /** Each producer and consumer repeats these when it starts, as does a change that lost a race. */
-const CACHED_JOBS: readonly JobName[] = ['check', 'compare', 'convertProtobuf'];
+const CACHED_CALLS: readonly SchemaFunctionName[] = ['check', 'compare', 'convertProtobuf'];
 const CACHE_CHARS_MAX = 2 * MIB;
 const CACHE_ENTRY_CHARS = 200;
 
-interface Job extends JobRequest {
+interface WaitingCall extends SchemaCall {
   settle(result: Promise<unknown>): void;
 }
 
-export class JobQueue {
+export class SchemaCalls {
   readonly #start: AdminHost['startSchemaProcess'];
-  readonly #limits: typeof JOB_LIMITS;
+  readonly #limits: typeof CALL_LIMITS;
   /** The next user first. */
-  readonly #waiting = new Map<string, Job[]>();
+  readonly #waiting = new Map<string, WaitingCall[]>();
   /** Results as JSON, oldest first. */
   readonly #cache = new Map<string, string>();
   #cacheChars = 0;
   #process: SchemaProcess | null = null;
   /** Receives the process's next response, or the reason why it ended. */
-  #receive: (outcome: JobResponse | string) => void = () => {};
+  #receive: (outcome: SchemaCallResult | string) => void = () => {};
   #idleTimer: NodeJS.Timeout | undefined;
   #isWorking = false;
   #isClosed = false;
 
-  constructor(start: AdminHost['startSchemaProcess'], limits = JOB_LIMITS) {
+  constructor(start: AdminHost['startSchemaProcess'], limits = CALL_LIMITS) {
     this.#start = start;
     this.#limits = limits;
   }
 
-  runnerFor(user: string): RunJob {
-    const run = async (name: JobName, ...args: unknown[]): Promise<unknown> => {
-      if (!CACHED_JOBS.includes(name)) return this.#enqueue(user, { name, args });
+  runnerFor(user: string): RunSchemaCall {
+    const run = async (name: SchemaFunctionName, ...args: unknown[]): Promise<unknown> => {
+      if (!CACHED_CALLS.includes(name)) return this.#enqueue(user, { name, args });
       const key = createHash('sha256')
         .update(JSON.stringify([name, args]))
         .digest('base64');
@@ -54,7 +60,7 @@ export class JobQueue {
       this.#remember(key, JSON.stringify(result));
       return result;
     };
-    return run as RunJob;
+    return run as RunSchemaCall;
   }
 
   close(): void {
@@ -74,13 +80,13 @@ export class JobQueue {
     }
   }
 
-  #enqueue(user: string, request: JobRequest): Promise<unknown> {
-    const jobs = this.#waiting.get(user) ?? [];
-    if (jobs.length >= USER_JOBS_MAX)
-      throw new CallboardError('OVERLOADED', `${USER_JOBS_MAX} schema jobs of user ${user} are waiting`);
-    this.#waiting.set(user, jobs);
+  #enqueue(user: string, request: SchemaCall): Promise<unknown> {
+    const calls = this.#waiting.get(user) ?? [];
+    if (calls.length >= USER_CALLS_MAX)
+      throw new CallboardError('OVERLOADED', `${USER_CALLS_MAX} schema jobs of user ${user} are waiting`);
+    this.#waiting.set(user, calls);
     return new Promise((settle) => {
-      jobs.push({ ...request, settle });
+      calls.push({ ...request, settle });
       if (!this.#isWorking) void this.#work();
     });
   }
@@ -89,30 +95,30 @@ export class JobQueue {
     this.#isWorking = true;
     clearTimeout(this.#idleTimer);
     // A user who is added again comes last in this iteration.
-    for (const [user, jobs] of this.#waiting) {
-      const { settle, ...request } = jobs.shift() as Job;
+    for (const [user, calls] of this.#waiting) {
+      const { settle, ...request } = calls.shift() as WaitingCall;
       const result = this.#perform(request);
       settle(result);
       await Promise.allSettled([result]);
       this.#waiting.delete(user);
-      if (jobs.length > 0) this.#waiting.set(user, jobs);
+      if (calls.length > 0) this.#waiting.set(user, calls);
     }
     this.#isWorking = false;
     this.#idleTimer = setTimeout(() => this.#discardProcess('it was idle'), IDLE_MS).unref();
   }
 
-  async #perform(request: JobRequest): Promise<unknown> {
+  async #perform(request: SchemaCall): Promise<unknown> {
     if (this.#process === null && !this.#isClosed) await this.#startProcess();
     this.#process?.send(request);
     const outcome = this.#isClosed ? '' : await this.#nextOutcome(this.#limits.timeMs);
     if (this.#isClosed) throw new CallboardError('SHUTTING_DOWN', 'the node is stopping');
-    if (typeof outcome === 'string') throw new JobFailure(`it is too complex: ${outcome}`);
-    if (outcome.error !== undefined) throw new JobFailure(outcome.error);
+    if (typeof outcome === 'string') throw new SchemaFailure(`it is too complex: ${outcome}`);
+    if (outcome.error !== undefined) throw new SchemaFailure(outcome.error);
     return outcome.result;
   }
 
   async #startProcess(): Promise<void> {
-    const forward = (outcome: JobResponse | string): void => {
+    const forward = (outcome: SchemaCallResult | string): void => {
       if (this.#process !== child) return;
       if (typeof outcome === 'string') this.#process = null;
       this.#receive(outcome);
@@ -126,7 +132,7 @@ export class JobQueue {
       throw new CallboardError('UNAVAILABLE', `the process for schemas did not start: ${outcome}`);
   }
 
-  #nextOutcome(timeoutMs: number): Promise<JobResponse | string> {
+  #nextOutcome(timeoutMs: number): Promise<SchemaCallResult | string> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => this.#process?.kill(`it took more than ${timeoutMs} ms`), timeoutMs);
       this.#receive = (outcome) => {
