@@ -1,8 +1,8 @@
 /** Reads and moves a queue's messages by position, outside of delivery. */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
-import { ASIDE_START } from '../../src/core/delivery/aside.ts';
 import { LANE_POSITIONS, laneOf } from '../../src/core/delivery/backlog.ts';
+import { DEFERRED_START } from '../../src/core/delivery/deferred.ts';
 import { deliveryOf } from '../../src/core/delivery/dispatch.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import { Page } from '../../src/core/delivery/index/page.ts';
@@ -41,7 +41,7 @@ export function lookupEntry(
   { position, log, logOffset }: IndexEntry,
   waiter: Waiter,
 ): Lookup {
-  return queue.window.backlog.indexed || position >= ASIDE_START
+  return queue.window.backlog.indexed || position >= DEFERRED_START
     ? reader.lookupCommitted(log, logOffset, waiter)
     : reader.lookup(log, logOffset, waiter);
 }
@@ -62,7 +62,7 @@ export function browse(
       // Only its log knows where a partition queue ends.
       const isAtEnd = (): boolean =>
         !queue.window.backlog.indexed &&
-        queue.window.asideFrom === Number.POSITIVE_INFINITY &&
+        queue.window.deferredFrom === Number.POSITIVE_INFINITY &&
         !(entry instanceof Page) &&
         reader.lookup(entry.log, entry.logOffset, waiter) === 'end';
       if (count >= messagesMax || bytes >= PEEK_BYTES) {
@@ -76,8 +76,8 @@ export function browse(
       }
       const found = lookupEntry(reader, queue, entry, waiter);
       if (found === 'loading') return false;
-      cursor.position = found === 'end' ? ASIDE_START : entry.position + 1;
-      if (found === 'end') entries = entriesFrom(ASIDE_START);
+      cursor.position = found === 'end' ? DEFERRED_START : entry.position + 1;
+      if (found === 'end') entries = entriesFrom(DEFERRED_START);
       else if (!('next' in found)) {
         visit(found, entry);
         count++;

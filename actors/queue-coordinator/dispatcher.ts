@@ -1,9 +1,9 @@
 /** Serves the queues that changed during a turn: ends leases, delivers, expires, dead-letters, and sets their timers. */
 import type { Timer } from '../../runtime/actor.ts';
 import { declarersOf } from '../../src/core/access/indirect.ts';
+import { deferWaiting, releaseDue, unshelve } from '../../src/core/delivery/deferring.ts';
 import { Dispatch } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { releaseDue, setAside, unshelve } from '../../src/core/delivery/setting-aside.ts';
 import { tendShelves } from '../../src/core/delivery/shelving.ts';
 import type { Slot } from '../../src/core/delivery/window.ts';
 import { APP_DOCUMENTS } from '../../src/model/app.ts';
@@ -113,7 +113,7 @@ export class Dispatcher {
       passed = dispatch.passed;
     }
     const size = window.size;
-    setAside(queue, passed, this.#engine);
+    deferWaiting(queue, passed, this.#engine);
     wakeAt = Math.min(wakeAt, this.#trim(queue));
     tendShelves(queue, this.#engine);
     if (queue.settings.jobs) wakeAt = Math.min(wakeAt, this.#engine.jobs?.tend(queue) ?? NEVER);

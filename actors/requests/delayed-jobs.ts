@@ -2,7 +2,7 @@
  * A client of 0.3.0 counts and lists delayed jobs by asking the schedulers. For such a client, the jobs that wait in a
  * queue are added to the schedulers' responses, in partition 0 of the queue's topic.
  */
-import { ASIDE_START } from '../../src/core/delivery/aside.ts';
+import { DEFERRED_START } from '../../src/core/delivery/deferred.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { shortCrc32c } from '../../src/model/crc.ts';
 import type { PartitionIndex } from '../../src/model/ids.ts';
@@ -58,7 +58,7 @@ export function listWithJobs(
         done({ call: 'listScheduled', total: handles.length, handles, batch }, NO_HOLDS);
       },
     );
-  if (hasJobs && after !== undefined && after.id >= ASIDE_START) browse(after.id + 1);
+  if (hasJobs && after !== undefined && after.id >= DEFERRED_START) browse(after.id + 1);
   else
     listScheduled((reply, holds) =>
       hasJobs && reply?.call === 'listScheduled' && reply.handles.length === 0 ? browse(0) : done(reply, holds),

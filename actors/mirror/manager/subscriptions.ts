@@ -69,7 +69,7 @@ export function* restoreSubscriptions(host: MirrorHost, mirror: Mirror): Task {
 function progressOf({ window, settings }: Queue): { to: number; unfinished: number[]; holes: number[] } {
   const { next, holes } = window.backlog as PartitionBacklog;
   const unfinished: number[] = [];
-  const end = Math.min(next, window.asideFrom);
+  const end = Math.min(next, window.deferredFrom);
   let to = end;
   for (const entry of window.from(0)) {
     to = Math.min(entry.position, end);

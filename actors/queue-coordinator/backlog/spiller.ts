@@ -3,7 +3,7 @@
  * pieces only once it is committed, so a crash in between leaves no more than an unreferenced record.
  */
 
-import { asideKindOf } from '../../../src/core/delivery/aside.ts';
+import { deferredKindOf } from '../../../src/core/delivery/deferred.ts';
 import { Block } from '../../../src/core/delivery/index/block.ts';
 import { type LogRange, overlapOf } from '../../../src/core/delivery/index/entry.ts';
 import { Page, type PageRecord, type Piece, spillableRuns } from '../../../src/core/delivery/index/page.ts';
@@ -124,7 +124,7 @@ export class Spiller {
     const isServed =
       shelf === undefined
         ? queue.consumers.length > 0 || queue.isTrimming
-        : asideKindOf(shelf) === 'returning' &&
+        : deferredKindOf(shelf) === 'returning' &&
           queue.consumers.some(({ names }) => names?.has(subjectOf(shelf)) !== false);
     const positions = [...(isServed ? [0] : []), ...pages.cursorsOf(queue)];
     const used = positions.map((position) => index.pieces[index.placeOf(position)]);

@@ -1,5 +1,5 @@
 /** Lists the messages that a queue holds by their state, and cancels, removes or retries one by its position. */
-import { ASIDE_START, asideKindOf } from '../../../src/core/delivery/aside.ts';
+import { DEFERRED_START, deferredKindOf } from '../../../src/core/delivery/deferred.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
@@ -35,7 +35,7 @@ function mayHaveSlots({ counts }: Queue['window'], state: MessageState): boolean
 }
 
 function stateOnShelf(shelf: string | undefined): MessageState {
-  const kind = asideKindOf(shelf);
+  const kind = deferredKindOf(shelf);
   if (kind === 'delayed' || kind === 'retrying') return kind;
   if (shelf === undefined || !isDeadShelf(shelf)) return 'waiting';
   const reason = subjectOf(shelf);
@@ -67,7 +67,7 @@ export function plainlyHeld(message: PublishedMessage, state: MessageState, posi
 
 type Facts = Omit<HeldMessage, keyof PublishedMessage | 'run'> & { readonly report?: Uint8Array | null };
 
-/** What the queue knows of a message without its record. One that was set aside goes by the position that it had. */
+/** What the queue knows of a message without its record. One that was deferred goes by the position that it had. */
 export function factsOf(queue: Queue, found: Found, state = stateOf(queue, found)): Facts {
   const { window } = queue;
   const { position, past } = found.entry;
@@ -89,7 +89,7 @@ export function factsOf(queue: Queue, found: Found, state = stateOf(queue, found
   const dueAt = window.dueTimeOf(found.entry, found.index?.shelf);
   const until = state === 'delayed' || state === 'retrying' ? Math.max(0, Math.ceil(dueAt)) : 0;
   return {
-    position: position >= ASIDE_START && !queue.settings.jobs ? home : position,
+    position: position >= DEFERRED_START && !queue.settings.jobs ? home : position,
     state,
     attempts,
     until,
@@ -112,7 +112,7 @@ export function heldMessage(
   };
 }
 
-/** The present position of a message, which differs while it is set aside. */
+/** The present position of a message, which differs while it is deferred. */
 export function* locateHeld(engine: Reads, queue: Queue, position: number): Task<number> {
   const { backlog, shelves } = queue.window;
   if (queue.window.find(position) !== undefined || !(shelves?.retrying.length || shelves?.returning.length))
@@ -120,8 +120,8 @@ export function* locateHeld(engine: Reads, queue: Queue, position: number): Task
   const ranges = backlog.indexed
     ? new OffsetRanges().add(0, Number.MAX_SAFE_INTEGER)
     : new OffsetRanges().add(position);
-  const isIts = (entry: IndexEntry): boolean => entry.position >= ASIDE_START && entry.past?.home === position;
-  const [found] = yield* new IndexScan(engine, queue, ranges, isIts, (index) => index.end > ASIDE_START).complete();
+  const isIts = (entry: IndexEntry): boolean => entry.position >= DEFERRED_START && entry.past?.home === position;
+  const [found] = yield* new IndexScan(engine, queue, ranges, isIts, (index) => index.end > DEFERRED_START).complete();
   return found?.entry.position ?? position;
 }
 
@@ -190,7 +190,7 @@ export function* endHeld(
 
 /** Makes a message ready that is delayed, waits for a retry or has failed. */
 export function* retryHeld(engine: Reads, queue: Queue, position: number, recheck: () => void): Task<boolean> {
-  const found = position >= ASIDE_START ? yield* load(engine, queue, position) : null;
+  const found = position >= DEFERRED_START ? yield* load(engine, queue, position) : null;
   recheck();
   const slot = queue.window.get(position);
   return found?.index ? queue.hurry(found.entry, found.index) : slot !== undefined && queue.retryNow(slot);

@@ -2,7 +2,7 @@
  * Finds a queue's jobs by their ids. The table of ids, or else the key index, tells at which offsets they may be. The
  * queue's index tells which of those records it still has, and the records confirm the ids.
  */
-import { asideKindOf } from '../../../src/core/delivery/aside.ts';
+import { deferredKindOf } from '../../../src/core/delivery/deferred.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { addressOf, ownIdOf, parseAddress, tokenOf } from '../../../src/model/job.ts';
@@ -34,7 +34,7 @@ export const hashOfId = (id: string): number => hashKey(encoder.encode(id));
 
 const keyOf = ({ log, logOffset }: IndexEntry): string => `${log}:${logOffset}`;
 const rankOf = ({ entry, index }: Found): number =>
-  asideKindOf(index?.shelf) === 'following' ? Number.MAX_SAFE_INTEGER : entry.logOffset;
+  deferredKindOf(index?.shelf) === 'following' ? Number.MAX_SAFE_INTEGER : entry.logOffset;
 
 export class JobSearch {
   readonly #engine: Reads;

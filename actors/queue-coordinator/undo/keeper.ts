@@ -4,7 +4,7 @@
  */
 
 import type { UndoStep } from '../../../src/core/catalog/undo.ts';
-import { ASIDE_START } from '../../../src/core/delivery/aside.ts';
+import { DEFERRED_START } from '../../../src/core/delivery/deferred.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { RECORD_OVERHEAD_BYTES } from '../../../src/core/delivery/index/entry.ts';
 import { type ContentChange, endOfProgress, keepAll, keepOne, logsOf } from '../../../src/core/delivery/kept-queue.ts';
@@ -171,7 +171,7 @@ export class Keeper {
     // After a deletion or a reset, the later records are needed too.
     const start = backlog.indexed
       ? undefined
-      : ([backlog.log, kept.isWhole ? (kept.end as number) : ASIDE_START] as const);
+      : ([backlog.log, kept.isWhole ? (kept.end as number) : DEFERRED_START] as const);
     const { jobs, priorityMax } = settings;
     owner.propose({ type: 'declared', id, ref, settings: { jobs, priorityMax }, start, began, kept }, DEFERRED);
     this.#changed(kept.undo);

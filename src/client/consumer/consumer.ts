@@ -478,7 +478,7 @@ export class Consumer<Extra = unknown> {
               );
         if (refusal instanceof CallboardError) this.#losses.failed(refusal);
       }
-      if (!this.#commits.automatic) await this.#commitSetAside(messages);
+      if (!this.#commits.automatic) await this.#commitCopied(messages);
     });
   }
 
@@ -498,7 +498,7 @@ export class Consumer<Extra = unknown> {
    * The handler that would have committed these messages has failed, so every restart would copy them again. Earlier
    * messages that the program has not committed yet must stay uncommitted.
    */
-  async #commitSetAside(messages: readonly Message[]): Promise<void> {
+  async #commitCopied(messages: readonly Message[]): Promise<void> {
     const { topic, partition, offset } = messages[0] as Message;
     const holding = this.#assignment.find(topic, partition);
     if (!holding?.progress.isFirstUncommitted(offset) || this.#mismatch(messages[0] as Message, holding)) return;

@@ -1,7 +1,7 @@
 /** The messages of a queue that its delivery window has not reached. Each lane is delivered in the order of positions. */
 
 import type { PartitionId } from '../../model/ids.ts';
-import { ASIDE_START } from './aside.ts';
+import { DEFERRED_START } from './deferred.ts';
 import type { IndexEntry } from './index/entry.ts';
 import { Page } from './index/page.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
@@ -85,7 +85,7 @@ export class PartitionBacklog {
 
   has(offset: number): boolean {
     if (offset < this.next) return this.returned?.at(offset) !== undefined;
-    return offset < ASIDE_START && !this.holes?.has(offset);
+    return offset < DEFERRED_START && !this.holes?.has(offset);
   }
 
   lengthUpTo(end: number): number {
@@ -94,8 +94,8 @@ export class PartitionBacklog {
 
   /** The log has lost its records from `end` on. */
   truncate(end: number): void {
-    if (this.next < ASIDE_START) this.next = Math.min(this.next, end);
-    this.returned?.remove(end, ASIDE_START);
+    if (this.next < DEFERRED_START) this.next = Math.min(this.next, end);
+    this.returned?.remove(end, DEFERRED_START);
     this.#fillHoles(end, Number.POSITIVE_INFINITY);
   }
 
@@ -113,7 +113,7 @@ export class PartitionBacklog {
 
   *from(position: number): Generator<IndexEntry, undefined> {
     for (const offset of this.returned?.from(position) ?? []) yield this.entryAt(offset);
-    for (let offset = Math.max(position, this.next); offset < ASIDE_START; offset++)
+    for (let offset = Math.max(position, this.next); offset < DEFERRED_START; offset++)
       if (this.has(offset)) yield this.entryAt(offset);
   }
 

@@ -5,8 +5,8 @@
  */
 import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { RELOCATION_LOG } from '../../model/queue.ts';
-import { asideKindOf } from './aside.ts';
 import { laneOf } from './backlog.ts';
+import { deferredKindOf } from './deferred.ts';
 import { Block, packEntries } from './index/block.ts';
 import { Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
@@ -149,9 +149,9 @@ function fitsInPlace({ window }: Queue, kept: QueueIndex): boolean {
   const isLater = (position: number): boolean => laneOf(position) === origin.lane && position > first;
   const isAhead = ({ shelf, pieces }: QueueIndex): boolean =>
     pieces.some((piece) => {
-      if (asideKindOf(shelf) === undefined) return isLater(piece.last);
+      if (deferredKindOf(shelf) === undefined) return isLater(piece.last);
       // Only these return to the positions that they had.
-      if (asideKindOf(shelf) !== 'returning') return false;
+      if (deferredKindOf(shelf) !== 'returning') return false;
       return piece instanceof Page || piece.entries().some(({ past }) => isLater(past?.home ?? 0));
     });
   return ![...window.slots].some(({ entry }) => isLater(entry.position)) && !window.shelves?.all.some(isAhead);

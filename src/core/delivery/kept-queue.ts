@@ -9,8 +9,8 @@
  */
 import type { PartitionId } from '../../model/ids.ts';
 import { RELOCATION_LOG } from '../../model/queue.ts';
-import { ASIDE_START, asideKindOf, DUE_SHELF, followerShelf, numberOfShelf } from './aside.ts';
 import { laneOf, type PartitionBacklog } from './backlog.ts';
+import { DEFERRED_START, DUE_SHELF, deferredKindOf, followerShelf, numberOfShelf } from './deferred.ts';
 import { packEntries, shiftEntries } from './index/block.ts';
 import type { IndexEntry } from './index/entry.ts';
 import { Page } from './index/page.ts';
@@ -46,8 +46,8 @@ function* splices(index: QueueIndex, shift: number, shelf = index.shelf): Genera
   }
 }
 
-const extension = ({ isSoleOwner }: Queue, shiftMs: number, asideEnd: number) =>
-  ({ type: 'extended', isSoleOwner, shiftMs, asideEnd }) as const;
+const extension = ({ isSoleOwner }: Queue, shiftMs: number, deferredEnd: number) =>
+  ({ type: 'extended', isSoleOwner, shiftMs, asideEnd: deferredEnd }) as const;
 
 /** A partition queue's offsets below this one include all its holes. */
 export const endOfProgress = ({ next, holes }: PartitionBacklog): number =>
@@ -59,10 +59,10 @@ export function* keepAll(queue: Queue, { isWhole, end = 0 }: Kept): Generator<Co
   const { backlog } = window;
   const isKept = ({ state, reason }: Slot): boolean =>
     state !== 'dead' && reason !== 'cancelled' && (state !== 'leased' || isWhole === true);
-  if (queue.isExtended) yield extension(queue, window.shiftMs, window.asideEnd);
+  if (queue.isExtended) yield extension(queue, window.shiftMs, window.deferredEnd);
   yield* slotChanges([...window.slots].filter(isKept).map(unleased));
   const isDropped = (shelf = ''): boolean =>
-    isDeadShelf(shelf) ? queue.parkedOnShelves > 0 : isWhole === true || asideKindOf(shelf) !== 'delayed';
+    isDeadShelf(shelf) ? queue.parkedOnShelves > 0 : isWhole === true || deferredKindOf(shelf) !== 'delayed';
   for (const index of isWhole ? window.storedIndexes : window.indexes)
     if (isDropped(index.shelf)) yield* splices(index, 0);
   if (backlog.indexed) yield { ends: backlog.lanes.map((lane) => lane.end) };
@@ -77,13 +77,13 @@ export function* keepOne(
   shelf: string | undefined,
 ): Generator<ContentChange> {
   const { window } = queue;
-  const { backlog, asideEnd } = kept.window;
+  const { backlog, deferredEnd } = kept.window;
   const slot = window.get(entry.position);
-  const isAside = asideKindOf(shelf) !== undefined;
-  const position = backlog.indexed && !isAside ? backlog.lane(laneOf(entry.position)).end : entry.position;
-  if (isAside) {
-    if (!kept.isExtended) yield extension(queue, window.shiftMs, asideEnd);
-    yield { aside: [[shelf as string, packEntries([{ ...entry, position: asideEnd }])]] };
+  const isDeferred = deferredKindOf(shelf) !== undefined;
+  const position = backlog.indexed && !isDeferred ? backlog.lane(laneOf(entry.position)).end : entry.position;
+  if (isDeferred) {
+    if (!kept.isExtended) yield extension(queue, window.shiftMs, deferredEnd);
+    yield { aside: [[shelf as string, packEntries([{ ...entry, position: deferredEnd }])]] };
   } else if (slot !== undefined && (slot.state === 'delayed' || slot.state === 'parked')) {
     yield* slotChanges([atPosition(slot, position)]);
     if (backlog.indexed) yield { ends: [position + 1] };
@@ -107,7 +107,7 @@ export function* returnEntries(kept: Queue, queue: Queue): Generator<ContentChan
   const { backlog } = queue.window;
   const shifts = new Map<number, number>();
   const shifted = (position: number): number => position + (shifts.get(laneOf(position)) ?? 0);
-  const ranked = from.shelves?.all.filter(({ shelf }) => asideKindOf(shelf) === undefined) ?? [];
+  const ranked = from.shelves?.all.filter(({ shelf }) => deferredKindOf(shelf) === undefined) ?? [];
   const positions = [
     ...[...from.slots].map(({ entry }) => entry.position),
     ...[...from.backlog.lanes, ...ranked].map(firstOf),
@@ -130,19 +130,19 @@ export function* returnEntries(kept: Queue, queue: Queue): Generator<ContentChan
   for (const shelf of ranked) yield* splices(shelf, shifted(firstOf(shelf)) - firstOf(shelf));
   // These two kinds of shelf refer to positions, which mean nothing in another queue.
   const isOrigin = queue.id === kept.kept?.origin;
-  yield* returnAside(kept, queue, (shelf) => {
-    const kind = asideKindOf(shelf);
+  yield* returnDeferred(kept, queue, (shelf) => {
+    const kind = deferredKindOf(shelf);
     if (kind === 'following' && from.get(numberOfShelf(shelf))) return followerShelf(shifted(numberOfShelf(shelf)));
     return isOrigin || (kind !== 'following' && kind !== 'returning') ? shelf : DUE_SHELF;
   });
 }
 
-function* returnAside(kept: Queue, queue: Queue, nameOf: (shelf: string) => string): Generator<ContentChange> {
+function* returnDeferred(kept: Queue, queue: Queue, nameOf: (shelf: string) => string): Generator<ContentChange> {
   const { window } = queue;
   const hasTimers = window.shelves !== null && window.shelves.delayed.length + window.shelves.retrying.length > 0;
   const shiftMs = hasTimers ? window.shiftMs : kept.window.shiftMs;
-  for (const shelf of kept.window.shelves?.all.filter((one) => asideKindOf(one.shelf) !== undefined) ?? []) {
-    const shift = window.asideEnd - firstOf(shelf);
+  for (const shelf of kept.window.shelves?.all.filter((one) => deferredKindOf(one.shelf) !== undefined) ?? []) {
+    const shift = window.deferredEnd - firstOf(shelf);
     yield extension(queue, shiftMs, shelf.end + shift);
     yield* splices(shelf, shift, nameOf(shelf.shelf as string));
   }
@@ -168,20 +168,20 @@ export function* returnOffsets(kept: Queue, queue: Queue, before: number): Gener
   for (const shelf of kept.window.shelves?.all ?? []) {
     const extents = shelf.pieces.flatMap((piece) => piece.extents).filter(({ log }) => log === backlog.log);
     isRewound ||= extents.some(({ highest }) => highest >= backlog.next);
-    const isAside = asideKindOf(shelf.shelf) !== undefined;
+    const isDeferred = deferredKindOf(shelf.shelf) !== undefined;
     // A shelf that cannot return as it is loses its attempts, and repeats the finished offsets between its own.
-    if (isRewound || (!isAside && firstOf(window.shelves?.get(shelf.shelf as string)) < shelf.end))
+    if (isRewound || (!isDeferred && firstOf(window.shelves?.get(shelf.shelf as string)) < shelf.end))
       for (const { lowest, highest } of extents) ranges.push([lowest, highest]);
-    else if (!isAside) moved.push(shelf);
+    else if (!isDeferred) moved.push(shelf);
   }
-  if (isRewound) ranges.push([kept.window.asideFrom, backlog.next - 1]);
+  if (isRewound) ranges.push([kept.window.deferredFrom, backlog.next - 1]);
   yield* rangeChanges(
     backlog.next,
-    ranges.filter(([first, last]) => first <= last && first < ASIDE_START),
+    ranges.filter(([first, last]) => first <= last && first < DEFERRED_START),
   );
   // This also makes a replay reach the offsets of the slots.
   yield { returned: [backlog.next, []] };
   yield* slotChanges(slots.filter(({ entry }) => !backlog.has(entry.position)));
   for (const shelf of moved) yield* splices(shelf, 0);
-  if (!isRewound) yield* returnAside(kept, queue, (shelf) => shelf);
+  if (!isRewound) yield* returnDeferred(kept, queue, (shelf) => shelf);
 }

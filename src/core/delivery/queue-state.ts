@@ -45,7 +45,7 @@ export type QueueRecord =
       /** Earlier releases ignore it. */
       readonly idleSince?: number;
     }
-  /** The queue is extended. Only a snapshot has the window's `asideEnd`. */
+  /** The queue is extended. Only a snapshot has `asideEnd`, the stored name of the window's `deferredEnd`. */
   | {
       readonly type: 'extended';
       readonly id: number;
@@ -370,7 +370,7 @@ export class QueueState {
         queue.isExtended = true;
         queue.isSoleOwner = record.isSoleOwner;
         queue.window.shiftMs = record.shiftMs;
-        queue.window.asideEnd = Math.max(queue.window.asideEnd, record.asideEnd ?? 0);
+        queue.window.deferredEnd = Math.max(queue.window.deferredEnd, record.asideEnd ?? 0);
         break;
       }
       case 'duplicates':
@@ -442,7 +442,7 @@ export class QueueState {
       const declared = { type: 'declared', id, ref, settings: overriddenSettings(settings), start } as const;
       yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }), ...(kept && { kept }) };
       if (queue.isExtended) {
-        yield { ...extensionOf(queue), asideEnd: window.asideEnd };
+        yield { ...extensionOf(queue), asideEnd: window.deferredEnd };
         for (const change of queue.duplicates?.snapshot() ?? []) yield { type: 'duplicates', id, ...change };
       }
       for (const change of window.snapshot())

@@ -17,9 +17,9 @@ import type {
   Settlement,
 } from '../../model/queue.ts';
 import { retryDelayMs } from '../../model/queue-settings.ts';
-import { ASIDE_START, type AsideEntry, asideKindOf, followerShelf, timedShelf, untried } from './aside.ts';
 import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
+import { DEFERRED_START, type DeferredEntry, deferredKindOf, followerShelf, timedShelf, untried } from './deferred.ts';
 import type { Duplicates } from './duplicates.ts';
 import type { NamedBinding } from './following.ts';
 import { type IndexEntry, isInRange, type LogRange } from './index/entry.ts';
@@ -153,7 +153,7 @@ export function creditOf({ credit, sharedCredit = credit }: Consumer): number {
  *
  * Messages that expire or exceed a length limit are discarded too (`trimHead`). `discard` finishes a message, or makes
  * it `dead` if the queue has a dead-letter topic. The dispatcher copies a dead message there and finishes it, or parks
- * it if the topic refuses it. shelving.ts and setting-aside.ts move messages that must wait long from the window to
+ * it if the topic refuses it. shelving.ts and deferring.ts move messages that must wait long from the window to
  * shelves.
  *
  * Invariants:
@@ -391,10 +391,10 @@ export class Queue {
   }
 
   report(end: number, bindings: readonly TopicId[]): QueueReport {
-    const { backlog, shelves, asideFrom, firstPosition } = this.window;
+    const { backlog, shelves, deferredFrom, firstPosition } = this.window;
     let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
     start = Math.min(start, firstPosition);
-    for (const shelf of shelves?.all ?? []) start = Math.min(start, asideFrom, firstOf(shelf));
+    for (const shelf of shelves?.all ?? []) start = Math.min(start, deferredFrom, firstOf(shelf));
     const { ref: queue, id, settings, consumerCount: consumers } = this;
     return { queue, id, settings, ...this.countsUpTo(end), consumers, start, bindings, totals: { ...this.totals } };
   }
@@ -509,7 +509,7 @@ export class Queue {
     else {
       const isOwnExpiry = headerNumber(headers, PROPERTY.expiresAt) === entry.expiresAt;
       const expiresAt = entry.expiresAt === 0 || isOwnExpiry ? entry.expiresAt : entry.expiresAt + delayMs;
-      window.addAside(shelf, { ...entry, expiresAt, past: untried(entry.position, Math.ceil(due)) });
+      window.addDeferred(shelf, { ...entry, expiresAt, past: untried(entry.position, Math.ceil(due)) });
     }
   }
 
@@ -733,7 +733,7 @@ export class Queue {
       this.wake();
     } else {
       const isDistant =
-        slot === undefined && (position >= ASIDE_START || this.window.backlog.distanceTo(position) > CANCEL_REACH);
+        slot === undefined && (position >= DEFERRED_START || this.window.backlog.distanceTo(position) > CANCEL_REACH);
       this.takeOut(position, index, 'dropped', isDistant || this.isFar(position, index));
     }
   }
@@ -752,11 +752,11 @@ export class Queue {
 
   /** Makes a message ready that waits on a timed shelf. Returns false for any other. */
   hurry(entry: IndexEntry, index: QueueIndex): boolean {
-    const kind = asideKindOf(index.shelf);
+    const kind = deferredKindOf(index.shelf);
     if (kind !== 'delayed' && kind !== 'retrying') return false;
     const { position } = entry;
     this.#environment.change(this, { type: 'spliced', ...index.spliceOf({ position, last: position }, []) });
-    this.window.release(entry as AsideEntry);
+    this.window.release(entry as DeferredEntry);
     this.wake();
     return true;
   }
@@ -843,7 +843,7 @@ export class Queue {
   /** Finishes a partition queue's messages before an offset. Returns false, without a change, if some are on shelves. */
   advance(offset: number): boolean {
     const { window } = this;
-    if (window.shelves?.all.some((shelf) => Math.min(window.asideFrom, firstOf(shelf)) < offset)) return false;
+    if (window.shelves?.all.some((shelf) => Math.min(window.deferredFrom, firstOf(shelf)) < offset)) return false;
     for (const slot of window.slots) if (slot.entry.position < offset && slot.state !== 'dead') window.finish(slot);
     if (!window.backlog.indexed) window.skipBefore(window.backlog, offset);
     this.wake();

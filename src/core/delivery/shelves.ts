@@ -1,11 +1,11 @@
 /**
  * A shelf is an index of messages that have left the backlog, but would only fill the window: those behind a parked or
  * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
- * shelves can be spilled. aside.ts has further kinds.
+ * shelves can be spilled. deferred.ts has further kinds.
  */
 import type { TopicId } from '../../model/ids.ts';
-import { asideKindOf, isDatedShelf, numberOfShelf } from './aside.ts';
 import { laneOf } from './backlog.ts';
+import { deferredKindOf, isDatedShelf, numberOfShelf } from './deferred.ts';
 import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 
 /** The names are part of the storage format. Positions must ascend, so each lane has its own shelves. */
@@ -117,6 +117,6 @@ export class Shelves {
 
   #setOf(name: string): ShelfSet {
     if (isKeptShelf(name)) return this.kept;
-    return this[asideKindOf(name) ?? (isDeadShelf(name) ? 'dead' : 'blocked')];
+    return this[deferredKindOf(name) ?? (isDeadShelf(name) ? 'dead' : 'blocked')];
   }
 }

@@ -1,10 +1,10 @@
-/** Decides when messages move between a queue's window and its shelves. See also setting-aside.ts. */
+/** Decides when messages move between a queue's window and its shelves. See also deferring.ts. */
 import { laneOf } from './backlog.ts';
+import { unshelve } from './deferring.ts';
 import { packEntries } from './index/block.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import type { KeyLimit } from './key-limit.ts';
 import type { Queue, QueueEnvironment } from './queue.ts';
-import { unshelve } from './setting-aside.ts';
 import { deadShelf, firstOf, keyShelf, type Shelves, subjectOf } from './shelves.ts';
 import { byPosition, type Slot } from './window.ts';
 

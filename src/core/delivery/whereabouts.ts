@@ -5,8 +5,8 @@
 import type { PartitionId } from '../../model/ids.ts';
 import { type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
 import { oneOfStates, type TraceState, type Whereabouts } from '../../model/trace.ts';
-import { asideKindOf } from './aside.ts';
 import type { Enqueued } from './consumer.ts';
+import { deferredKindOf } from './deferred.ts';
 import type { IndexEntry, LogUsage } from './index/entry.ts';
 import type { Queue } from './queue.ts';
 import { isDeadShelf, subjectOf } from './shelves.ts';
@@ -39,7 +39,7 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
   if (inquiry.indexed !== undefined) {
     const { entry, shelf } = inquiry.indexed;
     if (shelf === undefined) return waiting(queue, inquiry, entry);
-    if (asideKindOf(shelf) !== undefined) return stateAside(queue, shelf, entry);
+    if (deferredKindOf(shelf) !== undefined) return stateOfDeferred(queue, shelf, entry);
     if (!isDeadShelf(shelf)) return BLOCKED;
     return queue.refused > 0
       ? { state: 'parked', reason: 'its dead letter cannot be moved' }
@@ -66,10 +66,10 @@ function waiting(queue: Queue, { message, now, passesFilter }: Inquiry, entry?: 
   };
 }
 
-function stateAside({ window }: Queue, shelf: string, entry: IndexEntry): Whereabouts {
+function stateOfDeferred({ window }: Queue, shelf: string, entry: IndexEntry): Whereabouts {
   const { deliveries = 0, error = '' } = entry.past ?? {};
   const history = { ...(deliveries > 0 && { deliveries }), ...(error && { error }) };
-  const state = asideKindOf(shelf);
+  const state = deferredKindOf(shelf);
   if (state === 'delayed' || state === 'retrying') return { state, ...history, until: window.dueTimeOf(entry, shelf) };
   if (state === 'following') return { state: 'waiting', reason: 'a job with its id is running' };
   return { state: 'waiting', ...history, ...(subjectOf(shelf) && { reason: 'no free worker handles its name' }) };

@@ -3,16 +3,16 @@
 import { assert } from '../../model/assert.ts';
 import type { RecordOrigin } from '../../model/plugins.ts';
 import { type DeadLetterReason, type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
+import { type Backlog, type EntrySink, LANE_POSITIONS, laneOf, type PartitionBacklog } from './backlog.ts';
 import {
-  ASIDE_START,
-  type AsideEntry,
-  asideKindOf,
+  DEFERRED_START,
+  type DeferredEntry,
+  deferredKindOf,
   isDatedShelf,
   returningShelf,
   timedShelf,
   withoutPast,
-} from './aside.ts';
-import { type Backlog, type EntrySink, LANE_POSITIONS, laneOf, type PartitionBacklog } from './backlog.ts';
+} from './deferred.ts';
 import { Block, packEntries, unpackEntries } from './index/block.ts';
 import { addUsage, type IndexEntry, isInRange, type LogRange, type LogUsage, type Rewrite } from './index/entry.ts';
 import { Page } from './index/page.ts';
@@ -86,7 +86,7 @@ export interface WindowChange {
   /** Packed entries for the backlog and, in snapshots, for the window. */
   readonly added?: Uint8Array;
   readonly slots?: Uint8Array;
-  /** Packed entries for the shelves of aside.ts. */
+  /** Packed entries for the shelves of deferred.ts. The name is part of the storage format. */
   readonly aside?: readonly (readonly [shelf: string, entries: Uint8Array])[];
   /** In snapshots: the next position of each lane. */
   readonly ends?: readonly number[];
@@ -151,7 +151,7 @@ export const byPosition = (a: Slot, b: Slot): number => a.entry.position - b.ent
  * Stores where each unfinished message of a queue is: in the backlog, in a slot of the window, or on a shelf. A
  * position that is in none of them is finished, so one stuck message ahead of millions of acked ones costs one slot.
  * The window keeps the counts, the order of keys and the changes to log. The policy is elsewhere: `Queue` decides on
- * acks, retries and expiry, `Dispatch` on leases, and shelving.ts and setting-aside.ts on shelves.
+ * acks, retries and expiry, `Dispatch` on leases, and shelving.ts and deferring.ts on shelves.
  *
  * `add` appends a message to the backlog. `reach` takes the backlog up to a position into the window, as `ready` slots.
  * `transition` changes a slot's state, as far as `mayBecome` allows, and `finish` removes the slot. In an ordered
@@ -189,7 +189,7 @@ export class DeliveryWindow implements EntrySink {
   stuckKeys: Set<string> | null = null;
   keyLimit: KeyLimit<Slot> | null = null;
   /** The position of the next deferred message. */
-  asideEnd = ASIDE_START;
+  deferredEnd = DEFERRED_START;
   /** How far steps of the clock have moved the due times of the deferred messages. */
   shiftMs = 0;
   /** The ready slots that {@link firstReady} leaves out until {@link endPassing}. */
@@ -206,7 +206,7 @@ export class DeliveryWindow implements EntrySink {
     finished: Range[];
     changed: Set<Slot> | null;
     holes?: number[];
-    aside?: Map<string, Block>;
+    deferred?: Map<string, Block>;
   } | null = null;
   /** A heap of the ready slots' positions. It may also hold positions that are no longer ready. */
   readonly #ready: number[] = [];
@@ -379,12 +379,12 @@ export class DeliveryWindow implements EntrySink {
     this.#passed = null;
   }
 
-  /** The lowest offset that a partition queue has set aside. */
-  get asideFrom(): number {
+  /** The lowest offset that a partition queue has deferred. */
+  get deferredFrom(): number {
     const { backlog, shelves } = this;
     const usage = { lowest: Number.POSITIVE_INFINITY, bytes: 0 };
     for (const shelf of shelves?.all ?? [])
-      if (!backlog.indexed && asideKindOf(shelf.shelf))
+      if (!backlog.indexed && deferredKindOf(shelf.shelf))
         shelf.measure({ log: backlog.log, before: Number.POSITIVE_INFINITY }, usage);
     return usage.lowest;
   }
@@ -395,7 +395,7 @@ export class DeliveryWindow implements EntrySink {
   }
 
   /** The entry with which a slot can leave the window, and return as it is now. */
-  withPast({ entry, until, deliveries, stalls, leaseId, error, history }: Slot): AsideEntry {
+  withPast({ entry, until, deliveries, stalls, leaseId, error, history }: Slot): DeferredEntry {
     const dueAt = until === 0 ? 0 : Math.ceil(until - this.shiftMs);
     return { ...entry, past: { home: entry.position, dueAt, deliveries, stalls, leaseId, error, history } };
   }
@@ -409,7 +409,7 @@ export class DeliveryWindow implements EntrySink {
     includes: ((slot: Slot) => boolean) | null = () => true,
     indexes: readonly (Backlog | QueueIndex)[] = [
       this.backlog,
-      ...(this.shelves?.all.filter(({ shelf }) => asideKindOf(shelf) !== 'delayed') ?? []),
+      ...(this.shelves?.all.filter(({ shelf }) => deferredKindOf(shelf) !== 'delayed') ?? []),
     ],
   ): Generator<IndexEntry | Page, undefined> {
     const rest = indexes.map((index) => index.from(position));
@@ -489,19 +489,19 @@ export class DeliveryWindow implements EntrySink {
     else this.#changes?.added.push(entry);
   }
 
-  addAside(shelf: string, entry: AsideEntry): void {
-    const placed = this.#pushAside(shelf, entry);
+  addDeferred(shelf: string, entry: DeferredEntry): void {
+    const placed = this.#pushDeferred(shelf, entry);
     const changes = this.#changes;
     if (changes === null) return;
-    changes.aside ??= new Map();
-    if (!changes.aside.has(shelf)) changes.aside.set(shelf, new Block());
-    changes.aside.get(shelf)?.push(placed);
+    changes.deferred ??= new Map();
+    if (!changes.deferred.has(shelf)) changes.deferred.set(shelf, new Block());
+    changes.deferred.get(shelf)?.push(placed);
   }
 
-  /** Makes a message ready that the caller has taken off a shelf of aside.ts. */
-  release(entry: AsideEntry): void {
+  /** Makes a message ready that the caller has taken off a shelf of deferred.ts. */
+  release(entry: DeferredEntry): void {
     if (this.backlog.indexed) this.add(this.#atEndOfLane(entry));
-    else this.addAside(returningShelf(0), entry);
+    else this.addDeferred(returningShelf(0), entry);
   }
 
   /** Extends the window to a position. Returns undefined if that message is finished. */
@@ -678,9 +678,9 @@ export class DeliveryWindow implements EntrySink {
   /** Returns the changes since the last call, in pieces that each fit a record. */
   *takeChanges(): Generator<WindowChange> {
     if (this.#unlogged === null) return;
-    const { added, finished, changed, holes, aside } = this.#unlogged;
+    const { added, finished, changed, holes, deferred } = this.#unlogged;
     this.#unlogged = null;
-    if (aside !== undefined) yield { aside: [...aside].map(([shelf, block]) => [shelf, block.stored()]) };
+    if (deferred !== undefined) yield { aside: [...deferred].map(([shelf, block]) => [shelf, block.stored()]) };
     if (holes !== undefined) yield { holes };
     if (finished.length === 0 && changed === null) return yield { added: added.stored() };
     const states = statesOf([...(changed ?? [])].sort(byPosition));
@@ -727,7 +727,7 @@ export class DeliveryWindow implements EntrySink {
   }
 
   applyToIndex(change: IndexChange, isReplay: boolean): void {
-    if (change.type === 'shelved' && asideKindOf(change.shelf)) this.#setAside(change.shelf, change.entries);
+    if (change.type === 'shelved' && deferredKindOf(change.shelf)) this.#deferPacked(change.shelf, change.entries);
     else if (change.type === 'shelved') this.#changeShelf(change.shelf, (shelf) => this.#shelve(shelf, change.entries));
     else if (change.type === 'unshelved' && isKeptShelf(change.shelf))
       this.#changeShelf(change.shelf, (shelf) => this.#returnKept(shelf, change));
@@ -746,35 +746,35 @@ export class DeliveryWindow implements EntrySink {
     this.shelves.change(name, change);
   }
 
-  #pushAside(name: string, entry: IndexEntry, position = this.asideEnd): IndexEntry {
+  #pushDeferred(name: string, entry: IndexEntry, position = this.deferredEnd): IndexEntry {
     const placed = { ...entry, position };
     this.#changeShelf(name, (shelf) => shelf.push(placed));
-    this.asideEnd = Math.max(this.asideEnd, position + 1);
+    this.deferredEnd = Math.max(this.deferredEnd, position + 1);
     return placed;
   }
 
-  #setAside(shelf: string, packed: Uint8Array): void {
-    for (const entry of unpackEntries(packed) as AsideEntry[]) {
+  #deferPacked(shelf: string, packed: Uint8Array): void {
+    for (const entry of unpackEntries(packed) as DeferredEntry[]) {
       const slot = this.reach(entry.past.home);
       if (slot !== undefined) this.#close(slot);
-      this.#pushAside(shelf, entry, entry.position);
+      this.#pushDeferred(shelf, entry, entry.position);
     }
   }
 
   /** A partition queue has no lanes, so its due messages wait on another shelf for their return. */
   #advance({ shelf: name, count }: IndexChange & { type: 'unshelved' }, now: number): void {
-    const entries: AsideEntry[] = [];
+    const entries: DeferredEntry[] = [];
     this.#changeShelf(name, (shelf) => {
       for (let head = shelf.peek(); head && !(head instanceof Page) && entries.length < count; head = shelf.peek()) {
-        entries.push(head as AsideEntry);
+        entries.push(head as DeferredEntry);
         shelf.shift();
       }
     });
-    const wheel = isDatedShelf(name) ? 'dated' : asideKindOf(name) === 'retrying' ? 'retrying' : 'delayed';
+    const wheel = isDatedShelf(name) ? 'dated' : deferredKindOf(name) === 'retrying' ? 'retrying' : 'delayed';
     for (const entry of entries.sort((one, other) => one.past.dueAt - other.past.dueAt)) {
       const shelf = timedShelf(wheel, entry.past.dueAt, now);
       if (shelf === undefined && this.backlog.indexed) this.#push(this.#atEndOfLane(entry));
-      else this.#pushAside(shelf ?? returningShelf(0), entry);
+      else this.#pushDeferred(shelf ?? returningShelf(0), entry);
     }
   }
 
@@ -792,7 +792,7 @@ export class DeliveryWindow implements EntrySink {
     for (let taken = 0, entry = kept.peek(); taken < count && entry && !(entry instanceof Page); entry = kept.peek()) {
       kept.shift();
       if ('state' in origin) this.#reopen(entry, origin);
-      else if ('shelf' in origin && asideKindOf(origin.shelf)) this.#pushAside(origin.shelf, entry);
+      else if ('shelf' in origin && deferredKindOf(origin.shelf)) this.#pushDeferred(origin.shelf, entry);
       else this.#push({ ...entry, position: end + taken });
       taken++;
     }
@@ -805,7 +805,7 @@ export class DeliveryWindow implements EntrySink {
     if (state !== 'ready') this.#setState(slot, state, state === 'delayed' ? this.dueTimeOf(entry, undefined) : 0);
   }
 
-  #atEndOfLane(entry: AsideEntry): IndexEntry {
+  #atEndOfLane(entry: DeferredEntry): IndexEntry {
     const position = (this.#laneAt(entry.past.home) as QueueIndex).end;
     return entry.past.leaseId === 0 ? withoutPast(entry, position) : { ...entry, position };
   }
@@ -826,7 +826,7 @@ export class DeliveryWindow implements EntrySink {
       const entry = shelf.peek();
       if (entry === undefined || entry instanceof Page) return;
       shelf.shift();
-      const slot = this.open(asideKindOf(name) ? { ...entry, position: (entry as AsideEntry).past.home } : entry);
+      const slot = this.open(deferredKindOf(name) ? { ...entry, position: (entry as DeferredEntry).past.home } : entry);
       if (!isDeadShelf(name)) continue;
       this.#order?.unkeyed.delete(slot);
       slot.reason = subjectOf(name) as Slot['reason'];
@@ -835,10 +835,10 @@ export class DeliveryWindow implements EntrySink {
   }
 
   apply({ added, slots, aside = [], ends = [], holes = [], returned, finished = [], states = [] }: WindowChange): void {
-    const { asideEnd } = this;
+    const { deferredEnd } = this;
     for (const [shelf, packed] of aside)
       for (const entry of unpackEntries(packed))
-        if (entry.position >= asideEnd) this.#pushAside(shelf, entry, entry.position);
+        if (entry.position >= deferredEnd) this.#pushDeferred(shelf, entry, entry.position);
     for (const entry of added ? unpackEntries(added) : []) if (!entry.transient) this.#push(entry);
     for (const entry of slots ? unpackEntries(slots) : []) if (!entry.transient) this.open(entry);
     if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;

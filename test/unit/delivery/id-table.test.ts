@@ -1,7 +1,7 @@
 /** The table of ids, the timing wheel and the extended entries of an index, against plain models. */
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { ASIDE_START, numberOfShelf, timedShelf } from '../../../src/core/delivery/aside.ts';
+import { DEFERRED_START, numberOfShelf, timedShelf } from '../../../src/core/delivery/deferred.ts';
 import { IdTable } from '../../../src/core/delivery/id-table.ts';
 import { Block, unpackEntries } from '../../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
@@ -69,7 +69,7 @@ test('a block keeps any mix of plain entries, hashes and pasts', (t) => {
     const [deliveries, stalls, leaseId] = [random.below(1e6), random.below(3), random.below(2 ** 31) * 1_000];
     const past = { home: random.below(256) * 2 ** 44, dueAt: leaseId + 5, deliveries, stalls, leaseId };
     return {
-      ...{ position: ASIDE_START + index, log: id(64), logOffset: random.below(1e9), size: 5, expiresAt: 0 },
+      ...{ position: DEFERRED_START + index, log: id(64), logOffset: random.below(1e9), size: 5, expiresAt: 0 },
       ...{ tag: random.below(1e6), transient: false },
       ...(random.chance(0.6) && { idHash: random.below(2) * (2 ** 32 - 1) }),
       ...(random.chance(0.6) && { past: { ...past, error: text(), history: text() } }),

@@ -1,5 +1,5 @@
 /**
- * Messages that cannot be delivered for a while are set aside, on shelves whose positions only number their arrivals. So
+ * Messages that cannot be delivered for a while are deferred to shelves whose positions only number their arrivals. So
  * any message can join any of them, with its attempts so far. The names are part of the storage format.
  *
  * The shelves for due times form a hierarchical timing wheel. A message goes to a coarse shelf if its time is far away.
@@ -8,12 +8,12 @@
 import type { IndexEntry, Past } from './index/entry.ts';
 
 /** Above the positions of all lanes. */
-export const ASIDE_START = 2 ** 52;
+export const DEFERRED_START = 2 ** 52;
 
 /** `following`: a job that waits for the end of a running one. `returning`: it waits for a worker, or for room. */
-export type AsideKind = 'delayed' | 'retrying' | 'following' | 'returning';
+export type DeferredKind = 'delayed' | 'retrying' | 'following' | 'returning';
 
-const KINDS: Readonly<Record<string, AsideKind>> = { w: 'delayed', b: 'retrying', f: 'following', n: 'returning' };
+const KINDS: Readonly<Record<string, DeferredKind>> = { w: 'delayed', b: 'retrying', f: 'following', n: 'returning' };
 const WHEELS = { delayed: 'w/', dated: 'w@', retrying: 'b/' } as const;
 
 /** A message is released at most this much after its due time. */
@@ -21,9 +21,9 @@ const TICK_MS = 8;
 /** The shelves on each level of the wheel. */
 const SPOKES = 16;
 
-export type AsideEntry = IndexEntry & { readonly past: Past };
+export type DeferredEntry = IndexEntry & { readonly past: Past };
 
-export const asideKindOf = (shelf: string | undefined): AsideKind | undefined => KINDS[shelf?.charAt(0) ?? ''];
+export const deferredKindOf = (shelf: string | undefined): DeferredKind | undefined => KINDS[shelf?.charAt(0) ?? ''];
 
 /** @param name the digest of a job's name. Without one, any consumer takes the messages. */
 export const returningShelf = (lane: number, name = ''): string => `n${lane}/${name}`;

@@ -1,6 +1,7 @@
-/** Decides when messages move between a queue's window and the shelves of aside.ts. */
-import { type AsideEntry, numberOfShelf, returningShelf, timedShelf } from './aside.ts';
+/** Decides when messages move between a queue's window and the shelves of deferred.ts. */
+
 import { laneOf } from './backlog.ts';
+import { type DeferredEntry, numberOfShelf, returningShelf, timedShelf } from './deferred.ts';
 import { packEntries } from './index/block.ts';
 import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
@@ -13,7 +14,7 @@ const RETRYING_MAX = 250;
 const PASSED_MAX = 100;
 /** Jobs of further names stay in the window. Each priority of a name counts. */
 export const NAME_SHELVES_MAX = 1_000;
-/** What one turn sets aside, and what it takes from one shelf. Error texts make entries large. */
+/** What one turn defers, and what it takes from one shelf. Error texts make entries large. */
 const SLOTS_PER_TURN = 500;
 const SLOTS_PER_RECORD = 100;
 const RELEASED_PER_TURN = 2_000;
@@ -70,7 +71,7 @@ export function unshelve(
  * Makes room in the window. In an ordered queue, a message stays there to hold back its key.
  * @param passed the ready jobs that a worker has left, because it does not know their names.
  */
-export function setAside(queue: Queue, passed: ReadonlySet<Slot> | null, environment: QueueEnvironment): void {
+export function deferWaiting(queue: Queue, passed: ReadonlySet<Slot> | null, environment: QueueEnvironment): void {
   const { window } = queue;
   if (window.counts.delayed === 0 && passed === null) return;
   if (queue.extension !== undefined || queue.settings.ordered !== 'none') return;
@@ -110,7 +111,7 @@ function move(queue: Queue, moves: readonly (readonly [Slot, string])[], environ
     while (slots.length > 0) {
       const entries = slots
         .splice(0, SLOTS_PER_RECORD)
-        .map((slot, index): AsideEntry => ({ ...window.withPast(slot), position: window.asideEnd + index }));
+        .map((slot, index): DeferredEntry => ({ ...window.withPast(slot), position: window.deferredEnd + index }));
       environment.change(queue, { type: 'shelved', shelf, entries: packEntries(entries) });
     }
   queue.wake();
