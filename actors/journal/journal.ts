@@ -323,11 +323,11 @@ class JournalActor implements Actor<Inbox> {
   #perform(): void {
     const journal = this.#journal;
     if (journal === null) return;
-    const { outbox } = journal;
-    if (outbox.length === 0 && !this.#draining) return;
-    // An effect can append further effects to the outbox.
-    for (let next = 0; next < outbox.length; next++) this.#effect(journal, outbox[next] as JournalEffect<Address>);
-    outbox.length = 0;
+    const { effects } = journal;
+    if (effects.length === 0 && !this.#draining) return;
+    // An effect can append further effects.
+    for (let next = 0; next < effects.length; next++) this.#effect(journal, effects[next] as JournalEffect<Address>);
+    effects.length = 0;
     if (this.#draining && journal.idle) this.#close(journal);
   }
 

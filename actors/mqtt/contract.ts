@@ -91,7 +91,7 @@ export interface ResumeCommand {
 }
 
 /**
- * What has passed between a connection and its outbox since the last `connect` or `resume`. If both agree, a session that
+ * What has passed between a connection and its packet sender since the last `connect` or `resume`. If both agree, a session that
  * was handed over goes on unchanged.
  */
 export interface LinkHistory {

@@ -8,7 +8,7 @@ import { assert, unreachable } from '../../src/model/assert.ts';
 import { epochRefusal } from '../../src/model/epoch-history.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { compileFilter } from '../../src/model/filter/filter.ts';
-import { FETCH_SESSIONS_MAX, OUTBOX_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX } from '../../src/model/limits.ts';
+import { FETCH_SESSIONS_MAX, PARTITIONS_PER_REQUEST_MAX, UNSENT_BYTES_MAX } from '../../src/model/limits.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
 import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
@@ -264,7 +264,7 @@ export class Fetches {
   readOn(): void {
     for (let first = this.#readsWaiting[0]; first !== undefined; first = this.#readsWaiting[0]) {
       const bytes = this.#bytesHeld + this.#context.unsentBytes();
-      if (bytes > 0 && bytes + first.read.bytesMax > OUTBOX_BYTES_MAX) break;
+      if (bytes > 0 && bytes + first.read.bytesMax > UNSENT_BYTES_MAX) break;
       this.#readsWaiting.shift();
       this.#read(first.session, first.read);
     }

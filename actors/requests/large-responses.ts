@@ -3,7 +3,7 @@
  * one can take several times its size in memory, so they run one at a time, in order, and pause while the client is not
  * reading.
  */
-import { OUTBOX_BYTES_MAX } from '../../src/model/limits.ts';
+import { UNSENT_BYTES_MAX } from '../../src/model/limits.ts';
 import type { Request } from '../../src/requests/request.ts';
 import { type Done, FEW_PARTITIONS } from './request-context.ts';
 
@@ -68,7 +68,7 @@ export class LargeResponses {
 
   /** Starts the next request if possible. Called after each response and socket write. */
   advance(): void {
-    if (this.#running || this.#unsentBytes() >= OUTBOX_BYTES_MAX) return;
+    if (this.#running || this.#unsentBytes() >= UNSENT_BYTES_MAX) return;
     const next = this.#queue.shift();
     this.#running = next !== undefined;
     next?.();

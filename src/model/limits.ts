@@ -46,7 +46,7 @@ export const CLIENT_ID_CHARS_MAX = 255;
 /** In-flight requests per connection. At the limit, the broker stops reading the socket. */
 export const REQUESTS_IN_FLIGHT_MAX = 256;
 /** Unsent response bytes per connection. At the limit, the broker waits for the client to read. */
-export const OUTBOX_BYTES_MAX = 32 * MIB;
+export const UNSENT_BYTES_MAX = 32 * MIB;
 /** Topics per cluster. Every shard caches the full list. */
 export const TOPICS_MAX = 100_000;
 /** Partitions across all topics. Each shard keeps the ids of its own in memory. */

@@ -71,7 +71,7 @@ export class Environment {
     this.host.declare(queue.ref as IndexedQueueRef, { lengthMax });
   }
 
-  /** Whether an expiry has passed, however old its message is. The outbox decides the rest by the message's timestamp. */
+  /** Whether an expiry has passed, however old its message is. The packet sender decides the rest by the message's timestamp. */
   hasExpired(expiresAt: number, now: number): boolean {
     return expiresAt < now && this.latestExpiry(expiresAt) < now;
   }

@@ -93,7 +93,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       needsRecords: () => this.#retained !== null || !this.mayLag,
       announced: (mappings) => {
         for (const { link } of this.#lifecycle.connected.values())
-          link?.outbox.afterOutput(() => link.outbox.push({ type: 'mqttMappings', mappings }));
+          link?.packetSender.afterOutput(() => link.packetSender.push({ type: 'mqttMappings', mappings }));
       },
       changed: () => this.selector.mappingsChanged(),
     });
@@ -165,7 +165,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   }
 
   checkInvariants(): void {
-    for (const { link } of this.#lifecycle.connected.values()) link?.outbox.checkInvariants();
+    for (const { link } of this.#lifecycle.connected.values()) link?.packetSender.checkInvariants();
   }
 
   deposed(): void {
@@ -229,7 +229,11 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   down(address: Address, hasMoved: boolean): void {
     const session = this.#lifecycle.connected.get(address.name);
     this.#handover.release(address.name);
-    session?.link?.outbox.push({ type: 'mqttClose', reason: REASON.serverBusy, text: 'the session was unreachable' });
+    session?.link?.packetSender.push({
+      type: 'mqttClose',
+      reason: REASON.serverBusy,
+      text: 'the session was unreachable',
+    });
     if (session !== undefined) this.#lifecycle.connectionLost(session);
     else if (address.name.startsWith('queue-coordinator/')) {
       this.#groups.coordinatorDown(address, hasMoved);
@@ -246,7 +250,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
 
   *#sharedFeeds(): Generator<SharedFeed> {
     for (const { link } of this.#lifecycle.connected.values())
-      for (const feed of link?.outbox.feeds ?? []) if (feed instanceof SharedFeed) yield feed;
+      for (const feed of link?.packetSender.feeds ?? []) if (feed instanceof SharedFeed) yield feed;
   }
 
   route(message: StoredMessage, add: (queue: QueueHandle, options?: EnqueueOptions) => void): void {
@@ -359,8 +363,8 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   /** A replaced connection finishes its messages, and its successor waits for that. */
   #senderOf({ name }: Address): Sender | undefined {
     const session = this.#lifecycle.connected.get(name);
-    if (!session?.link || session.link.outbox.isSuspended) return this.#handover.senderOf(name);
-    return { session, principal: session.link.outbox.principal };
+    if (!session?.link || session.link.packetSender.isSuspended) return this.#handover.senderOf(name);
+    return { session, principal: session.link.packetSender.principal };
   }
 
   /** Waiting for the commit lets the notice of a takeover arrive first. */
@@ -375,7 +379,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
   ): void {
     const session = this.#lifecycle.connected.get(from.name);
     if (command.op === 'disconnect' && !command.isDraining) this.#handover.release(from.name);
-    if (!session?.link || (session.link.outbox.isSuspended && command.op !== 'disconnect'))
+    if (!session?.link || (session.link.packetSender.isSuspended && command.op !== 'disconnect'))
       this.#refuseUnlinked(respond);
     else if (command.op === 'changes') this.#subscriptions.change(session, session.link, command.changes, respond);
     else if (command.op === 'subscribe' || command.op === 'unsubscribe')
@@ -384,8 +388,9 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       if (command.denied) this.#presence.dropped(session, 'publish_denied', command.denied.topic, command.denied.count);
       if (command.discardsWill) this.#wills.disconnected(session.client, 'discard', session.expiry);
       if (command.isPaced) this.#store.setPaced(session, true);
-      if (command.isPaced) for (const feed of session.link.outbox.feeds) if (feed instanceof SharedFeed) feed.paced();
-      session.link.outbox.progress(command.acks, command.writtenBytes);
+      if (command.isPaced)
+        for (const feed of session.link.packetSender.feeds) if (feed instanceof SharedFeed) feed.paced();
+      session.link.packetSender.progress(command.acks, command.writtenBytes);
       respond(ok(null));
     } else {
       if (command.isDraining) this.#handover.hold(from.name, session.client);

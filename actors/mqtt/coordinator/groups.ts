@@ -18,7 +18,7 @@ import { gatherEach } from '../../messaging/gather.ts';
 import { RETURN_MS_MAX } from '../../queue-coordinator/contract.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
-import type { Outgoing } from './outbox.ts';
+import type { Outgoing } from './packet-sender.ts';
 import type { Recipient, SessionStore } from './session.ts';
 import { NO_PAYLOAD } from './session-feed.ts';
 import type { Sources } from './sources.ts';
@@ -109,7 +109,8 @@ const CHECKS_PER_STEP = 64;
 export const SHARED_QOS_MAX = 1;
 /**
  * A member that resumes its session must get its unacknowledged messages again, even after their expiry [MQTT-4.4.0-1].
- * If another member's turn comes first (section 4.8.2), that member's outbox drops an expired one [MQTT-3.3.2-5].
+ * If another member's turn comes first (section 4.8.2), that member's packet sender drops an expired one
+ * [MQTT-3.3.2-5].
  */
 const QUEUE_TRAITS: QueueTraits = { keepsReturned: true };
 

@@ -17,7 +17,7 @@ import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
 import type { GroupCommand } from './groups.ts';
 import type { Handover } from './handover.ts';
-import { type ClientTerms, Outbox, type OutboxNote } from './outbox.ts';
+import { type ClientTerms, PacketSender, type PacketSenderNote } from './packet-sender.ts';
 import type { Presence } from './presence.ts';
 import type { Link, Peer, Session, SessionStore } from './session.ts';
 import { SessionFeed } from './session-feed.ts';
@@ -29,7 +29,8 @@ import { FAILOVER_GRACE_MS, type Wills } from './wills.ts';
 /** What restores a session's link after a planned move. */
 export interface LinkNote {
   readonly client: string;
-  readonly outbox: OutboxNote;
+  /** The packet sender's state. The name is stored in the notes of a planned move. */
+  readonly outbox: PacketSenderNote;
   readonly repeatsBelow: number;
   readonly shared: readonly SharedNote[];
 }
@@ -112,27 +113,27 @@ export class Lifecycle {
 
   *handOver(): Generator<LinkNote | UnsentNote> {
     for (const { client, link, peer } of this.connected.values()) {
-      const { outbox, feed } = link as Link;
+      const { packetSender, feed } = link as Link;
       // A session from before the cluster was upgraded cannot be resumed.
       if (!peer?.id) {
-        outbox.close();
+        packetSender.close();
         continue;
       }
-      const shared = outbox.feeds.filter((one) => one instanceof SharedFeed).map((one) => one.handOver());
-      yield { client, outbox: outbox.handOver(), repeatsBelow: feed.repeatsBelow, shared };
+      const shared = packetSender.feeds.filter((one) => one instanceof SharedFeed).map((one) => one.handOver());
+      yield { client, outbox: packetSender.handOver(), repeatsBelow: feed.repeatsBelow, shared };
       for (const unsent of inNotes(feed.handOver())) yield { client, unsent };
     }
   }
 
-  takeOver({ client, outbox, repeatsBelow, shared }: LinkNote, from: Address): void {
+  takeOver({ client, outbox: packetSender, repeatsBelow, shared }: LinkNote, from: Address): void {
     const session = this.#store.sessions.get(client) as Session;
     this.#removeOrphan(session);
     this.#wills.resumed(client);
-    const link = this.#link(session, outbox, from);
-    const { borrowed } = link.outbox;
+    const link = this.#link(session, packetSender, from);
+    const { borrowed } = link.packetSender;
     this.#expectRepeats(session, link, repeatsBelow);
     for (const note of shared) SharedFeed.takeOver(this.#environment, session, link, note);
-    for (const packetId of outbox.borrowed) if (!borrowed.has(packetId)) borrowed.add(packetId, link.feed, -1);
+    for (const packetId of packetSender.borrowed) if (!borrowed.has(packetId)) borrowed.add(packetId, link.feed, -1);
     this.#startFeeds(session, link);
   }
 
@@ -188,8 +189,8 @@ export class Lifecycle {
   delete(clientId: string): boolean {
     const session = this.#store.sessions.get(clientId);
     if (session?.link) {
-      const { outbox } = session.link;
-      outbox.push({
+      const { packetSender } = session.link;
+      packetSender.push({
         type: 'mqttClose',
         reason: REASON.administrativeAction,
         text: 'an operator has deleted the session',
@@ -214,9 +215,9 @@ export class Lifecycle {
     respond: Respond<Resumed>,
   ): void {
     const session = this.#store.sessions.get(connect.clientId);
-    if (session?.peer?.id === id && history && session.link?.outbox.agreesWith(history)) {
+    if (session?.peer?.id === id && history && session.link?.packetSender.agreesWith(history)) {
       respond(ok({ mappings: this.#sources.confirmedMappings }));
-      session.link.outbox.proceed(history, acks);
+      session.link.packetSender.proceed(history, acks);
       return;
     }
     if (session?.peer?.id !== id || (hasWill && !this.#wills.resumed(connect.clientId))) {
@@ -232,9 +233,9 @@ export class Lifecycle {
     inflight.lastId ||= lastPacketId;
     const link = this.#link(session, connect, from);
     this.#expectRepeats(session, link);
-    if (history) link.outbox.expectStrays(history);
+    if (history) link.packetSender.expectStrays(history);
     this.#start(session, link, () => respond(ok({ mappings: this.#sources.confirmedMappings })));
-    link.outbox.progress(acks, 0);
+    link.packetSender.progress(acks, 0);
   }
 
   /** Unless the position is known, the failed coordinator may have sent any message that is in the log by now. */
@@ -325,17 +326,17 @@ export class Lifecycle {
     this.#presence.emit(session, { type: 'mqttConnected', cleanStart, keepAlive, sessionExpiry: expiry });
     const repeatsBelow = this.#interrupted.get(session);
     const link = this.#link(session, command, from);
-    link.outbox.hasFailedOver = repeatsBelow !== undefined;
+    link.packetSender.hasFailedOver = repeatsBelow !== undefined;
     this.#expectRepeats(session, link, repeatsBelow ?? 0);
     this.#start(session, link, () => respond(ok(connected)));
-    link.outbox.flush();
+    link.packetSender.flush();
   }
 
   /** No packet may precede the response, and with it the CONNACK [MQTT-3.2.0-1]. */
   #start(session: Session, link: Link, respond: () => void): void {
     if (this.#sources.hasInterval) this.#store.expectUnsynced(session, this.#store.matcher.table.of(session));
-    link.outbox.requireCommit();
-    link.outbox.afterOutput(respond);
+    link.packetSender.requireCommit();
+    link.packetSender.afterOutput(respond);
     this.#startFeeds(session, link);
   }
 
@@ -346,11 +347,11 @@ export class Lifecycle {
   }
 
   #unlink(session: Session): void {
-    const { outbox } = session.link as Link;
-    outbox.close();
+    const { packetSender } = session.link as Link;
+    packetSender.close();
     this.#store.holdSent(session);
     session.link = null;
-    this.connected.delete(outbox.address.name);
+    this.connected.delete(packetSender.address.name);
     this.#environment.host.charge(-LINK_BYTES);
   }
 
@@ -368,10 +369,14 @@ export class Lifecycle {
 
   #link(session: Session, command: ClientTerms, from: Address): Link {
     const { matcher } = this.#store;
-    const outbox = new Outbox(this.#environment, from, command, this.#store.inflightOf(session), (reason, topic) =>
-      this.#presence.dropped(session, reason, topic),
+    const packetSender = new PacketSender(
+      this.#environment,
+      from,
+      command,
+      this.#store.inflightOf(session),
+      (reason, topic) => this.#presence.dropped(session, reason, topic),
     );
-    const feed = new SessionFeed(this.#environment, this.#sources, outbox, {
+    const feed = new SessionFeed(this.#environment, this.#sources, packetSender, {
       idsOf: ({ levels }) => matcher.match(levels).find(({ subscriber }) => subscriber === session)?.ids ?? NO_IDS,
       delivered: (count) => this.#store.delivered(session, count),
       isSuperseded: (position, name) => this.#store.isSuperseded(session, position, name),
@@ -379,9 +384,9 @@ export class Lifecycle {
         session.accountedSince = this.#environment.now;
       },
     });
-    outbox.feeds = [feed];
+    packetSender.feeds = [feed];
     this.#interrupted.delete(session);
-    session.link = { outbox, feed };
+    session.link = { packetSender, feed };
     this.connected.set(from.name, session);
     this.#environment.host.context.watch(from);
     this.#environment.host.charge(LINK_BYTES);
@@ -394,18 +399,21 @@ export class Lifecycle {
     const current = this.#store.sessions.get(clientId);
     if (current !== undefined && this.#orphans.has(current)) this.#giveUp(current);
     else if (current?.link) {
-      const { outbox } = current.link;
-      const isRetry = outbox.address.name === from.name;
+      const { packetSender } = current.link;
+      const isRetry = packetSender.address.name === from.name;
       if (!isRetry)
-        outbox.afterOutput(() =>
-          outbox.push({
+        packetSender.afterOutput(() =>
+          packetSender.push({
             type: 'mqttClose',
             reason: REASON.sessionTakenOver,
             text: 'another connection has this client id',
           }),
         );
       if (!isRetry)
-        this.#handover.hold(outbox.address.name, clientId, { session: current, principal: outbox.principal });
+        this.#handover.hold(packetSender.address.name, clientId, {
+          session: current,
+          principal: packetSender.principal,
+        });
       this.disconnect(current, isRetry ? 'discard' : 'publish', cleanStart ? 'discarded' : 'takenover');
     }
     const session = this.#store.sessions.get(clientId);

@@ -16,13 +16,13 @@ const STATES = {
   all: () => true,
   connected: ({ link }: Session) => link !== null,
   offline: ({ link }: Session) => link === null,
-  slow: ({ link }: Session) => link !== null && link.outbox.slow !== null,
+  slow: ({ link }: Session) => link !== null && link.packetSender.slow !== null,
 };
 
 const userOf = ({ link, reader, user }: Session): string | undefined =>
-  link?.outbox.principal.user ?? reader?.user ?? user;
+  link?.packetSender.principal.user ?? reader?.user ?? user;
 
-const queuedOf = ({ queue, link }: Session): number => (queue?.ready ?? 0) + (link?.outbox.waiting ?? 0);
+const queuedOf = ({ queue, link }: Session): number => (queue?.ready ?? 0) + (link?.packetSender.waiting ?? 0);
 
 /** @param users undefined for a caller who may see every session. */
 export const belongsTo = (users: readonly string[] | undefined, session: Session | undefined): boolean =>
@@ -30,23 +30,23 @@ export const belongsTo = (users: readonly string[] | undefined, session: Session
 
 function reportOf(session: Session): SessionReport {
   const user = userOf(session);
-  const outbox = session.link?.outbox ?? null;
+  const packetSender = session.link?.packetSender ?? null;
   return {
     clientId: session.client,
     ...(user !== undefined && { user }),
     persistent: session.expiry > 0,
     subscriptions: session.subscriptionCount + (session.groups?.size ?? 0),
     queued: queuedOf(session),
-    inflight: outbox?.unacknowledged ?? 0,
+    inflight: packetSender?.unacknowledged ?? 0,
     expiresAt: expiresAt(session),
-    connection: outbox && {
-      node: outbox.address.node,
-      address: outbox.principal.address,
-      user: outbox.principal.user,
-      version: VERSIONS[outbox.encoder.version],
-      connectedAt: session.peer?.connectedAt ?? outbox.connectedAt,
+    connection: packetSender && {
+      node: packetSender.address.node,
+      address: packetSender.principal.address,
+      user: packetSender.principal.user,
+      version: VERSIONS[packetSender.encoder.version],
+      connectedAt: session.peer?.connectedAt ?? packetSender.connectedAt,
     },
-    slow: outbox?.slow ?? null,
+    slow: packetSender?.slow ?? null,
   };
 }
 
@@ -64,7 +64,7 @@ export function listSessions(
   const isFound = (session: Session): boolean =>
     has(session.client) ||
     has(userOf(session)) ||
-    has(session.link?.outbox.principal.address) ||
+    has(session.link?.packetSender.principal.address) ||
     subscriptionsOf(store, session).some(({ filter }) => has(filter));
   const matching = [...store.sessions.values()].filter(
     (session) => belongsTo(users, session) && STATES[state](session) && (wanted === '' || isFound(session)),

@@ -11,7 +11,7 @@ import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { Skipped } from '../contract.ts';
 import { isKeptOut } from './app-isolation.ts';
 import type { Environment } from './environment.ts';
-import type { Outbox } from './outbox.ts';
+import type { PacketSender } from './packet-sender.ts';
 import type { Presence } from './presence.ts';
 import type { RetainedStore } from './retained.ts';
 import type { Recipient, Session, SessionStore } from './session.ts';
@@ -33,7 +33,7 @@ export class Routing {
   readonly #subscriptions: Subscriptions;
   readonly #retained: RetainedStore | null;
   readonly #presence: Presence;
-  readonly #unflushed = new Set<Outbox>();
+  readonly #unflushed = new Set<PacketSender>();
   /** The last record matched in this turn. The fields below follow from its topic, key and headers, which runs share. */
   #last: StoredMessage | null = null;
   /** Undefined if the topic carries no MQTT messages. */
@@ -81,7 +81,7 @@ export class Routing {
     this.#matches = NO_MATCHES;
     this.#publisher = undefined;
     if (this.#unflushed.size === 0) return;
-    for (const outbox of this.#unflushed) outbox.flush();
+    for (const packetSender of this.#unflushed) packetSender.flush();
     this.#unflushed.clear();
   }
 
@@ -149,7 +149,7 @@ export class Routing {
     if (link === null && qos === 0) return null;
     const isNeverResent = qos === 0 || (qos === 1 && !session.persistent);
     if (isNeverResent && this.#bypassesLeft-- > 0 && link?.feed.bypass(message, name, tag, this.#now)) {
-      this.#unflushed.add(link.outbox);
+      this.#unflushed.add(link.packetSender);
       return null;
     }
     if (isKeptOut(this.#environment, session, message.topic, name.text)) {

@@ -12,7 +12,7 @@ import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { authorizeName, holderOf } from '../rights.ts';
 import type { Environment } from './environment.ts';
-import { type Feed, NO_HEADERS, type Outbox, type Outgoing } from './outbox.ts';
+import { type Feed, NO_HEADERS, type Outgoing, type PacketSender } from './packet-sender.ts';
 import type { Sources } from './sources.ts';
 import { type Unsent, VolatileQueue } from './volatile-queue.ts';
 
@@ -36,7 +36,7 @@ export class SessionFeed implements Feed, Consumer {
   readonly credit = { messages: 0, bytes: 0 };
   readonly #environment: Environment;
   readonly #sources: Sources;
-  readonly #outbox: Outbox;
+  readonly #packetSender: PacketSender;
   readonly #session: FeedOwner;
   #queue: QueueHandle | null = null;
   #volatile: VolatileQueue | null = null;
@@ -48,10 +48,10 @@ export class SessionFeed implements Feed, Consumer {
   #allowed = '';
   #allowedTopic: TopicId | undefined;
 
-  constructor(environment: Environment, sources: Sources, outbox: Outbox, session: FeedOwner) {
+  constructor(environment: Environment, sources: Sources, packetSender: PacketSender, session: FeedOwner) {
     this.#environment = environment;
     this.#sources = sources;
-    this.#outbox = outbox;
+    this.#packetSender = packetSender;
     this.#session = session;
   }
 
@@ -73,7 +73,7 @@ export class SessionFeed implements Feed, Consumer {
         ? [isReadOnlyName(name) ? undefined : holderOf(this.#sources.mappings, name)]
         : this.#sources.holdersOf(topic, headers);
     for (const holder of holders)
-      if (authorizeName(security, this.#outbox.principal, 'read', name, holder) !== null) return false;
+      if (authorizeName(security, this.#packetSender.principal, 'read', name, holder) !== null) return false;
     this.#allowed = name;
     this.#allowedTopic = topic;
     return true;
@@ -85,7 +85,7 @@ export class SessionFeed implements Feed, Consumer {
 
   deliver(messages: Delivery[]): void {
     const { now } = this.#environment;
-    if (this.#outbox.closeIfRevoked()) {
+    if (this.#packetSender.closeIfRevoked()) {
       this.#queue?.unsubscribe(this);
       return;
     }
@@ -98,25 +98,25 @@ export class SessionFeed implements Feed, Consumer {
       else this.#offer(message, name, tag, leased, now);
     }
     this.#session.delivered(messages.reduce((count, { deliveryCount }) => count + Number(deliveryCount === 1), 0));
-    this.#outbox.flush();
+    this.#packetSender.flush();
   }
 
   /** Sends a message that is never resent past the empty queue. Returns false if it has to wait there. */
   bypass(message: PublishedMessage, name: TopicName, tag: number, now: number): boolean {
-    const outbox = this.#outbox;
-    if (!this.#isClear || (tagQos(tag) > 0 && outbox.quota <= 0)) return false;
+    const packetSender = this.#packetSender;
+    if (!this.#isClear || (tagQos(tag) > 0 && packetSender.quota <= 0)) return false;
     this.#offer(message, name, tag, -1, now);
     return true;
   }
 
-  /** Sends a message that is in no log, behind everything that waits. Call {@link Outbox.flush} afterwards. */
+  /** Sends a message that is in no log, behind everything that waits. Call {@link PacketSender.flush} afterwards. */
   sendVolatile(message: Outgoing, now: number, isPromised = false): void {
     if (this.isDenied(message)) this.#environment.host.context.count('mqtt_messages_skipped', 1);
-    else if (this.#isClear) this.#outbox.offer(this, message, now);
+    else if (this.#isClear) this.#packetSender.offer(this, message, now);
     else {
-      this.#volatile ??= new VolatileQueue(this.#environment, this.#outbox.principal);
+      this.#volatile ??= new VolatileQueue(this.#environment, this.#packetSender.principal);
       if (!this.#volatile.push(message, this.#taken + (this.#queue?.ready ?? 0), isPromised))
-        this.#outbox.dropped('queue_full', message.topic);
+        this.#packetSender.dropped('queue_full', message.topic);
     }
   }
 
@@ -127,20 +127,21 @@ export class SessionFeed implements Feed, Consumer {
     packets: Uint8Array,
     payloadLengths: readonly number[],
   ): boolean {
-    if (this.#outbox.encoder.version === 5 || !this.#isClear || !this.mayRead(name, source, NO_HEADERS)) return false;
-    this.#outbox.append(source, packets, payloadLengths);
+    if (this.#packetSender.encoder.version === 5 || !this.#isClear || !this.mayRead(name, source, NO_HEADERS))
+      return false;
+    this.#packetSender.append(source, packets, payloadLengths);
     return true;
   }
 
   drained(): void {
     if (this.#queue?.ready !== 0) return;
     this.#session.delivered(0);
-    this.#outbox.resendingEnded();
-    if (this.#volatile?.length) this.#outbox.flush();
+    this.#packetSender.resendingEnded();
+    if (this.#volatile?.length) this.#packetSender.flush();
   }
 
   cancelled({ message }: { readonly message: string }): void {
-    this.#outbox.push({ type: 'mqttClose', reason: REASON.implementationSpecific, text: message });
+    this.#packetSender.push({ type: 'mqttClose', reason: REASON.implementationSpecific, text: message });
   }
 
   finished(position: number): void {
@@ -151,21 +152,22 @@ export class SessionFeed implements Feed, Consumer {
     const wasBlocked = this.credit.messages <= 0 || this.credit.bytes <= 0;
     this.#allowed = '';
     const ahead = this.#volatile === null ? Number.POSITIVE_INFINITY : this.#sendWaiting(this.#volatile);
-    this.credit.messages = Math.min(ahead, Math.max(0, this.#outbox.quota) + PREFETCH);
-    this.credit.bytes = this.#outbox.room;
+    this.credit.messages = Math.min(ahead, Math.max(0, this.#packetSender.quota) + PREFETCH);
+    this.credit.bytes = this.#packetSender.room;
     this.#allowed = '';
     if (wasBlocked && this.credit.bytes > 0) this.#queue?.wake();
   }
 
   recheck(): void {
-    for (const { position } of this.#outbox.withdraw(this, (message) => this.isDenied(message))) this.#skip(position);
+    for (const { position } of this.#packetSender.withdraw(this, (message) => this.isDenied(message)))
+      this.#skip(position);
   }
 
   /** Before a planned move: returns the unsent messages to the queue, and yields those that no queue has. */
   *handOver(): Generator<Unsent> {
     let returned = 0;
-    for (const feed of this.#outbox.feeds)
-      for (const message of this.#outbox.withdraw(feed)) {
+    for (const feed of this.#packetSender.feeds)
+      for (const message of this.#packetSender.withdraw(feed)) {
         const { position } = message;
         if (position < 0) yield { message, after: returned };
         else if (feed === this) {
@@ -178,7 +180,7 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   takeOver(messages: readonly Unsent[]): void {
-    this.#volatile ??= new VolatileQueue(this.#environment, this.#outbox.principal);
+    this.#volatile ??= new VolatileQueue(this.#environment, this.#packetSender.principal);
     this.#volatile.takeOver(messages);
   }
 
@@ -190,7 +192,7 @@ export class SessionFeed implements Feed, Consumer {
 
   /** A new message need not wait. */
   get #isClear(): boolean {
-    return this.#outbox.room > 0 && !this.#queue?.ready && !this.#volatile?.length;
+    return this.#packetSender.room > 0 && !this.#queue?.ready && !this.#volatile?.length;
   }
 
   /** Sends the unlogged messages whose turn it is, and returns how many of the queue's come before the next. */
@@ -198,9 +200,9 @@ export class SessionFeed implements Feed, Consumer {
     const { now } = this.#environment;
     for (let next = volatile.first; next !== undefined; next = volatile.first) {
       const ahead = this.#queue?.ready ? Math.max(0, next.after - this.#taken) : 0;
-      if (ahead > 0 || this.#outbox.room === 0) return ahead;
+      if (ahead > 0 || this.#packetSender.room === 0) return ahead;
       const message = volatile.shift();
-      if (!this.isDenied(message)) this.#outbox.offer(this, message, now);
+      if (!this.isDenied(message)) this.#packetSender.offer(this, message, now);
     }
     this.#volatile = null;
     return Number.POSITIVE_INFINITY;
@@ -225,7 +227,7 @@ export class SessionFeed implements Feed, Consumer {
     }
     const ids = tagHasSeveralIds(tag) ? this.#session.idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];
     const payload = value ?? NO_PAYLOAD;
-    this.#outbox.offer(
+    this.#packetSender.offer(
       this,
       {
         topic: name.text,

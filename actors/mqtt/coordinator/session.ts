@@ -17,11 +17,11 @@ import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extensi
 import { MQTT_EXTENSION } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { Inflight, type InflightRecord, positionOf, RELEASED } from './inflight.ts';
-import { NO_HEADERS, type Outbox } from './outbox.ts';
+import { NO_HEADERS, type PacketSender } from './packet-sender.ts';
 import type { SessionFeed } from './session-feed.ts';
 
 export interface Link {
-  readonly outbox: Outbox;
+  readonly packetSender: PacketSender;
   readonly feed: SessionFeed;
 }
 
@@ -312,7 +312,7 @@ export class SessionStore {
   hasRoomFor({ link }: Session, retained: number): boolean {
     if (retained <= FEW_RETAINED) return true;
     const bytes = retained * QUEUE_ENTRY_BYTES;
-    const allowance = link ? this.#environment.security.allowance(link.outbox.principal) : undefined;
+    const allowance = link ? this.#environment.security.allowance(link.packetSender.principal) : undefined;
     const fits = bytes <= FREE_MEMORY_FOR_RETAINED * this.#host.budget.freeBytes;
     return !(fits
       ? this.#host.budget.checkShare(allowance, 'queueMemory', 'QUEUE_FULL', bytes)

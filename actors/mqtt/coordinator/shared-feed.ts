@@ -11,7 +11,7 @@ import { MOVE_RETRY_MS } from '../../queue-coordinator/contract.ts';
 import { freshUuid } from '../../uuid.ts';
 import { type Environment, RETRY_MS, type Respond } from './environment.ts';
 import type { GroupCommand } from './groups.ts';
-import { detached, type Feed, type Outgoing } from './outbox.ts';
+import { detached, type Feed, type Outgoing } from './packet-sender.ts';
 import type { Link, Session } from './session.ts';
 
 /** Pause after a message that the member may not read. The other members get it meanwhile. */
@@ -40,19 +40,19 @@ export class SharedFeed implements Feed {
   #isClosed = false;
   #isPaced = false;
 
-  /** Starts polling at the next flush of the outbox, unless the connection already polls this group. */
+  /** Starts polling at the next flush of the packet sender, unless the connection already polls this group. */
   static start(environment: Environment, session: Session, link: Link, group: string): void {
-    const { outbox } = link;
-    if (!outbox.feeds.some((feed) => feed instanceof SharedFeed && feed.group === group))
-      outbox.feeds = [...outbox.feeds, new SharedFeed(environment, session, link, group)];
+    const { packetSender } = link;
+    if (!packetSender.feeds.some((feed) => feed instanceof SharedFeed && feed.group === group))
+      packetSender.feeds = [...packetSender.feeds, new SharedFeed(environment, session, link, group)];
   }
 
   static takeOver(environment: Environment, session: Session, link: Link, note: SharedNote): void {
     const feed = new SharedFeed(environment, session, link, note.group, note.owner);
-    link.outbox.feeds = [...link.outbox.feeds, feed];
+    link.packetSender.feeds = [...link.packetSender.feeds, feed];
     feed.#finished = [...note.finished];
     for (const [packetId, position] of note.sent) {
-      link.outbox.borrowed.add(packetId, feed, position);
+      link.packetSender.borrowed.add(packetId, feed, position);
       feed.#unfinished.add(position);
     }
     feed.rejoin();
@@ -75,7 +75,7 @@ export class SharedFeed implements Feed {
     return {
       group: this.group,
       owner: this.#owner,
-      sent: this.#link.outbox.borrowed.of(this),
+      sent: this.#link.packetSender.borrowed.of(this),
       finished: this.#unconfirmed,
     };
   }
@@ -93,7 +93,7 @@ export class SharedFeed implements Feed {
       this.#isRejoining = false;
       this.#isPolling = false;
       if (this.#isClosed) return;
-      if (isKnown.ok && isKnown.value) this.#link.outbox.flush();
+      if (isKnown.ok && isKnown.value) this.#link.packetSender.flush();
       else this.#failOver();
     });
   }
@@ -116,7 +116,7 @@ export class SharedFeed implements Feed {
 
   advance(): void {
     const { group } = this;
-    const { quota, room, isResending } = this.#link.outbox;
+    const { quota, room, isResending } = this.#link.packetSender;
     this.#acknowledge();
     if (this.#subscription === undefined) this.#unsubscribed();
     if (
@@ -130,7 +130,7 @@ export class SharedFeed implements Feed {
     )
       return;
     this.#isPolling = true;
-    const { user, address } = this.#link.outbox.principal;
+    const { user, address } = this.#link.packetSender.principal;
     const holder = mqttOrigin(this.#session.client, user, address);
     this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, holder, messages: quota, bytes: room }, (result) => {
       if (result.ok) this.#polled(result.value);
@@ -140,19 +140,19 @@ export class SharedFeed implements Feed {
   }
 
   recheck(): void {
-    const { outbox, feed } = this.#link;
-    const denied = outbox.withdraw(this, (message) => feed.isDenied(message));
+    const { packetSender, feed } = this.#link;
+    const denied = packetSender.withdraw(this, (message) => feed.isDenied(message));
     if (denied.length > 0) this.#restart(DENIED_RETRY_MS);
     this.#giveBack(denied);
   }
 
   close(): void {
-    const { outbox } = this.#link;
+    const { packetSender } = this.#link;
     this.#isClosed = true;
-    outbox.feeds = outbox.feeds.filter((feed) => feed !== this);
+    packetSender.feeds = packetSender.feeds.filter((feed) => feed !== this);
     this.#acknowledge();
-    this.#askSuccessor({ op: 'release', group: this.group, owner: this.#owner, sent: outbox.borrowed.of(this) });
-    this.#giveBack(outbox.withdraw(this));
+    this.#askSuccessor({ op: 'release', group: this.group, owner: this.#owner, sent: packetSender.borrowed.of(this) });
+    this.#giveBack(packetSender.withdraw(this));
   }
 
   #acknowledge(): void {
@@ -166,7 +166,7 @@ export class SharedFeed implements Feed {
 
   /** Deliveries that have started are completed [MQTT-3.10.4-3], and the others go to the remaining members. */
   #unsubscribed(): void {
-    const unsent = this.#link.outbox.withdraw(this);
+    const unsent = this.#link.packetSender.withdraw(this);
     if (unsent.length > 0 || this.#unfinished.size === 0) this.close();
     this.#giveBack(unsent);
   }
@@ -185,7 +185,7 @@ export class SharedFeed implements Feed {
       } else {
         this.#restart(DENIED_RETRY_MS);
         // Ends the step, within which the session's feed remembers an allowed name.
-        this.#link.outbox.flush();
+        this.#link.packetSender.flush();
       }
     }
     this.#giveBack(messages);
@@ -204,16 +204,17 @@ export class SharedFeed implements Feed {
       const qos = Math.min(message.qos, options & OPTION.qos) as Qos;
       const retain = message.retain && (options & OPTION.retainAsPublished) !== 0;
       if (message.position >= 0) this.#unfinished.add(message.position);
-      const mayHaveHad = message.earlierId !== undefined || message.followsFailure || this.#link.outbox.hasFailedOver;
+      const mayHaveHad =
+        message.earlierId !== undefined || message.followsFailure || this.#link.packetSender.hasFailedOver;
       const isRepeated = message.isRepeated === true && mayHaveHad; // [MQTT-3.3.1-1]
-      this.#link.outbox.offer(this, { ...message, qos, retain, ids, isRepeated }, now);
+      this.#link.packetSender.offer(this, { ...message, qos, retain, ids, isRepeated }, now);
     }
     this.#isPolling = false;
-    this.#link.outbox.flush();
+    this.#link.packetSender.flush();
   }
 
   #failOver(): void {
-    this.#link.outbox.hasFailedOver = true;
+    this.#link.packetSender.hasFailedOver = true;
     this.#restart(RETRY_MS);
   }
 
@@ -225,7 +226,7 @@ export class SharedFeed implements Feed {
       this.#ask({ op: 'join', group: this.group, client: this.#session.client, user: this.#session.user }, () => {
         if (this.#subscription === undefined) return;
         SharedFeed.start(this.#environment, this.#session, this.#link, this.group);
-        this.#link.outbox.flush();
+        this.#link.packetSender.flush();
       });
     });
   }

@@ -66,7 +66,8 @@ export class Statistics {
     let queued = 0;
     for (const { link, queue } of sessions.values()) {
       queued += queue?.ready ?? 0;
-      if (link !== null) connected[link.outbox.address.node] = (connected[link.outbox.address.node] ?? 0) + 1;
+      if (link !== null)
+        connected[link.packetSender.address.node] = (connected[link.packetSender.address.node] ?? 0) + 1;
     }
     return {
       ...this.#environment.totals,

@@ -30,7 +30,7 @@ import { type Environment, RETAINED_COORDINATOR, type Respond, refusal } from '.
 import { existingName, newName } from './group-names.ts';
 import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
 import type { Interest } from './interest.ts';
-import { detached, type Outgoing, volatileOf } from './outbox.ts';
+import { detached, type Outgoing, volatileOf } from './packet-sender.ts';
 import type { Presence } from './presence.ts';
 import { forEachMatch, type RetainedMatches, type RetainedQuery, type Run, runsOf } from './retained-matches.ts';
 import type { Link, Session, SessionStore } from './session.ts';
@@ -133,9 +133,9 @@ export class Subscriptions {
     const run = other < 0 ? changes : changes.slice(0, other);
     const done: Done = (failure) => {
       if (failure !== null) return respond(refusal(failure));
-      if (session.persistent) link.outbox.requireCommit();
-      link.outbox.flush();
-      if (other < 0) link.outbox.afterOutput(() => respond(ok(null)));
+      if (session.persistent) link.packetSender.requireCommit();
+      link.packetSender.flush();
+      if (other < 0) link.packetSender.afterOutput(() => respond(ok(null)));
       else this.change(session, link, changes.slice(other), respond);
     };
     if (op === 'subscribe') this.#subscribe(session, link, run as SubscribeCommand[], done);
@@ -189,11 +189,11 @@ export class Subscriptions {
       gatherEach(
         commands.flatMap(({ filters }) => filters),
         (filter, removed: (reason: number) => void) =>
-          this.#remove(session, existingName(session, link.outbox.principal.user, filter) ?? filter, removed),
+          this.#remove(session, existingName(session, link.packetSender.principal.user, filter) ?? filter, removed),
         (reasons) => {
           if (session.link !== link) return done(DISCONNECTED);
           for (const { packetId, filters } of commands)
-            link.outbox.acknowledge('unsuback', packetId, reasons.splice(0, filters.length));
+            link.packetSender.acknowledge('unsuback', packetId, reasons.splice(0, filters.length));
           done(null);
         },
       );
@@ -208,14 +208,14 @@ export class Subscriptions {
     if (!exists || kind === 'plain') done(exists ? REASON.success : REASON.noSubscriptionExisted);
     else {
       this.#store.change(session, { type: 'groupUnsubscribed', filter: text });
-      session.link?.outbox.flush();
+      session.link?.packetSender.flush();
       const leave: GroupCommand = { op: 'leave', group: text, client: session.client };
       this.#environment.ask(coordinatorOfScope(text), leave, () => done(REASON.success));
     }
   }
 
   #admit(session: Session, link: Link, commands: readonly SubscribeCommand[]): Item[] {
-    const { principal } = link.outbox;
+    const { principal } = link.packetSender;
     const { host, options: limits } = this.#environment;
     const added = new Set<string>();
     const room =
@@ -274,7 +274,10 @@ export class Subscriptions {
     const { security } = this.#environment;
     if (commands.some(({ rightsVersion }) => lagsBehind(security, rightsVersion))) return;
     for (const item of items)
-      if (!isFailure(item.reason) && authorizeFilter(security, link.outbox.principal, item, this.#sources.mappings))
+      if (
+        !isFailure(item.reason) &&
+        authorizeFilter(security, link.packetSender.principal, item, this.#sources.mappings)
+      )
         this.#refuse(session, item, REASON.notAuthorized);
   }
 
@@ -382,7 +385,7 @@ export class Subscriptions {
     const reasons = items.map(({ reason }) => reason);
     for (const { packetId, filters } of commands) {
       const codes = reasons.splice(0, filters.length);
-      if (packetId !== 0) link.outbox.acknowledge('suback', packetId, codes);
+      if (packetId !== 0) link.packetSender.acknowledge('suback', packetId, codes);
     }
     this.#enqueueRetained(attempt, runs, retained);
     for (const { prefix, filter, options, reason, isNew, isProvisional } of items)

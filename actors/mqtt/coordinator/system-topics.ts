@@ -6,7 +6,7 @@ import { filterMatches } from '../../../src/model/mqtt/topics.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { ALL_COORDINATORS } from '../contract.ts';
 import type { Environment, Respond } from './environment.ts';
-import { NO_HEADERS, volatileOf } from './outbox.ts';
+import { NO_HEADERS, volatileOf } from './packet-sender.ts';
 import type { Session, SessionStore } from './session.ts';
 import type { VolatileRouting } from './volatile-routing.ts';
 
@@ -62,7 +62,7 @@ export class SystemTopics {
         const message = volatileOf(topic, undefined, Buffer.from(String(value)), NO_HEADERS, now);
         session.link?.feed.sendVolatile({ ...message, retain: true, ids: id === 0 ? [] : [id] }, now, true);
       }
-      session.link?.outbox.flush();
+      session.link?.packetSender.flush();
     });
   }
 

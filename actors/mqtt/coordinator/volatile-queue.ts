@@ -1,7 +1,7 @@
 /** QoS 0 messages that are in no log and wait for a slow subscriber. They are charged to queue memory. */
 import type { Principal } from '../../../src/model/access.ts';
 import type { Environment } from './environment.ts';
-import { detached, type Outgoing } from './outbox.ts';
+import { detached, type Outgoing } from './packet-sender.ts';
 
 export interface Unsent {
   readonly message: Outgoing;

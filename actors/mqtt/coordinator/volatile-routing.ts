@@ -10,7 +10,7 @@ import { payloadsOf, type RelayedRun } from '../../../src/protocols/mqtt/relayed
 import type { RelayCommand } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import type { Groups } from './groups.ts';
-import { NO_HEADERS, type Outbox, type Outgoing, volatileOf } from './outbox.ts';
+import { NO_HEADERS, type Outgoing, type PacketSender, volatileOf } from './packet-sender.ts';
 import type { Recipient, SessionStore } from './session.ts';
 import type { Sources } from './sources.ts';
 
@@ -25,7 +25,7 @@ export class VolatileRouting {
   readonly #sources: Sources;
   readonly #store: SessionStore;
   readonly #groups: Groups;
-  readonly #unflushed = new Set<Outbox>();
+  readonly #unflushed = new Set<PacketSender>();
   /** The first waits for a barrier, and the others keep their order behind it. */
   readonly #held: { readonly route: () => void; isReady: boolean }[] = [];
 
@@ -71,7 +71,7 @@ export class VolatileRouting {
   }
 
   flush(): void {
-    for (const outbox of this.#unflushed) outbox.flush();
+    for (const packetSender of this.#unflushed) packetSender.flush();
     this.#unflushed.clear();
     this.#groups.dealVolatile();
   }
@@ -112,7 +112,8 @@ export class VolatileRouting {
     for (const match of matches) {
       const { link } = match.subscriber;
       const keepsRetain = retain && match.retainAsPublished;
-      if (!keepsRetain && link?.feed.sendEncoded(name.text, source, packets, lengths)) this.#unflushed.add(link.outbox);
+      if (!keepsRetain && link?.feed.sendEncoded(name.text, source, packets, lengths))
+        this.#unflushed.add(link.packetSender);
       else if (link !== null || !('client' in match.subscriber)) this.#deliver(match, messages(), now, keepsRetain);
     }
   }
@@ -124,6 +125,6 @@ export class VolatileRouting {
       if (link !== null) link.feed.sendVolatile(message, now);
       else if (!('client' in subscriber)) this.#groups.offerVolatile(subscriber, message);
     }
-    if (link !== null) this.#unflushed.add(link.outbox);
+    if (link !== null) this.#unflushed.add(link.packetSender);
   }
 }

@@ -14,7 +14,7 @@ const mqtt = caughtBy('mqtt', [
   },
   {
     name: 'PUBREL sent before the PUBREC is committed',
-    file: 'actors/mqtt/coordinator/outbox.ts',
+    file: 'actors/mqtt/coordinator/packet-sender.ts',
     old: 'this.#needsCommit ||= this.#inflight.isLogged;',
     planted: '',
     why: 'a subscriber receives a QoS 2 message again after a failover',
@@ -36,8 +36,8 @@ const mqtt = caughtBy('mqtt', [
   {
     name: 'replaced connection left open',
     file: 'actors/mqtt/coordinator/lifecycle.ts',
-    old: 'if (!isRetry)\n        outbox',
-    planted: 'if (false)\n        outbox',
+    old: 'if (!isRetry)\n        packetSender',
+    planted: 'if (false)\n        packetSender',
     why: 'two connections have one client id',
   },
   {

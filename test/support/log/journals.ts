@@ -64,7 +64,7 @@ export function synced(journal: Journal<string>, error: JournalError | null): vo
 
 export function take(journal: Journal<string>): Effect[] {
   journal.checkInvariants();
-  return journal.outbox.splice(0);
+  return journal.effects.splice(0);
 }
 export const kinds = (effects: readonly Effect[]): string[] => effects.map((effect) => effect.kind);
 export const numberOf = (effects: readonly Effect[]): number => readHeader(groupOf(effects), 0, crc32c)?.number ?? 0;

@@ -5,7 +5,7 @@ import test from 'ava';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
 import { batchesIn, hasValidCrc, readBaseOffset } from '../../../src/model/batch.ts';
 import { id } from '../../../src/model/ids.ts';
-import { OUTBOX_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../../src/model/limits.ts';
+import { REQUESTS_IN_FLIGHT_MAX, UNSENT_BYTES_MAX } from '../../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
 import type {
   DescribeTopicReply,
@@ -324,9 +324,9 @@ test('unsent responses stay bounded when a client does not read', async (t) => {
       for (let n = 0; n < 8; n++) client.send(fetchOf({ session: 1 + (n % 16), add: [add(0)], waitMs: 0 }));
       const name = world.connectionNames()[0] ?? '';
       const unsent = (): number => (world.inspect(name) as { unsentBytes: number }).unsentBytes;
-      await until(() => unsent() > OUTBOX_BYTES_MAX / 2);
+      await until(() => unsent() > UNSENT_BYTES_MAX / 2);
       await pause(500);
-      t.true(unsent() > 0 && unsent() < OUTBOX_BYTES_MAX + (16 << 20), `${unsent()}`);
+      t.true(unsent() > 0 && unsent() < UNSENT_BYTES_MAX + (16 << 20), `${unsent()}`);
       client.socket.resume();
       await client.until(() => client.replies.length === 8 + 24);
       await until(() => unsent() === 0);

@@ -42,8 +42,9 @@ const isAbortMarker = ({ body }: Pick<Store<unknown>, 'body'>): boolean =>
 
 /**
  * Decides when the journal writes, syncs, switches files and asks partitions to flush. It does no I/O: the journal actor
- * performs the effects in {@link outbox} and reports their results. `JournalFiles` knows the files and which partitions
- * still need them, and `JournalUnsynced` knows the batches that are not durable. `Client` is the address type for responses.
+ * performs the effects in {@link effects} and reports their results. `JournalFiles` knows the files and which
+ * partitions still need them, and `JournalUnsynced` knows the batches that are not durable. `Client` is the address
+ * type for responses.
  *
  * A batch is queued by {@link store}, written in a numbered write group, and then durable. Batches that arrive during a
  * write form the next group, so all partitions share one write and one fsync. While all batches need an fsync, each group is
@@ -65,7 +66,7 @@ const isAbortMarker = ({ body }: Pick<Store<unknown>, 'body'>): boolean =>
  * - A partition learns of a failure only when none of its writes is in flight, because it may then reuse the offsets.
  */
 export class Journal<Client> {
-  readonly outbox: JournalEffect<Client>[] = [];
+  readonly effects: JournalEffect<Client>[] = [];
   readonly files: JournalFiles;
   /** Set once the format of the data folder allows dense groups. */
   isDense = false;
@@ -108,7 +109,7 @@ export class Journal<Client> {
     this.#number = options.nextNumber;
     this.#durableNumber = options.nextNumber - 1;
     this.files = new JournalFiles(options.shard, options.fileBytes, options.filesMax, options.nextSequence);
-    this.#reuse = new JournalReuse(this.files, this.outbox);
+    this.#reuse = new JournalReuse(this.files, this.effects);
   }
 
   get idle(): boolean {
@@ -188,7 +189,7 @@ export class Journal<Client> {
   /** Fences the write epoch and reports the failure at once. None of its writes may be in flight. */
   #fail({ client, partition, era: writeEpoch }: BatchOwner<Client>, reason: Fault): void {
     this.#writeEpochs.fence(partition, writeEpoch);
-    this.outbox.push({ kind: 'failed', client, partition, era: writeEpoch, fault: reason });
+    this.effects.push({ kind: 'failed', client, partition, era: writeEpoch, fault: reason });
   }
 
   #failAll(requests: readonly Store<Client>[], reason: Fault): void {
@@ -225,7 +226,7 @@ export class Journal<Client> {
     }
     if (this.files.hasStaleTail) this.#retire();
     for (const [owner, reason] of this.#refused.splice(0)) this.#fail(owner, reason);
-    if (this.#holding) this.outbox.push({ kind: 'held' });
+    if (this.#holding) this.effects.push({ kind: 'held' });
     else if (this.#queue.length === 0) this.#seal();
     else if (this.files.full(this.#queue.nextGroupBytes)) this.#changeFile();
     else if (!this.#unsynced.isAwaiting) this.#writeGroup();
@@ -269,14 +270,14 @@ export class Journal<Client> {
     if (this.files.isReady) {
       this.files.use();
       this.#prepareFailed = false;
-      this.outbox.push({ kind: 'use' });
+      this.effects.push({ kind: 'use' });
       this.advance();
     } else if (!this.files.isPreparing) this.#prepare();
   }
 
   #prepare(): void {
     const plan = this.files.prepare();
-    if (plan !== null) this.outbox.push({ kind: 'prepare', ...plan });
+    if (plan !== null) this.effects.push({ kind: 'prepare', ...plan });
   }
 
   #retire(): void {
@@ -286,7 +287,7 @@ export class Journal<Client> {
     );
     const retired = this.files.retire(this.#number);
     if (retired === false) return;
-    this.outbox.push({ kind: 'retire', ...retired });
+    this.effects.push({ kind: 'retire', ...retired });
     this.#reuse.advance();
   }
 
@@ -309,7 +310,13 @@ export class Journal<Client> {
     if (requests.some(isAbortMarker)) this.#unsealed = number;
     else if (this.#isSealDue) this.#unsealed = 0;
     const bytes = this.#inFlight.begin(requests, syncMode, place);
-    this.outbox.push({ kind: 'write', number, bytes, position: files.position + ahead, durable: syncMode === 'write' });
+    this.effects.push({
+      kind: 'write',
+      number,
+      bytes,
+      position: files.position + ahead,
+      durable: syncMode === 'write',
+    });
   }
 
   /** Chooses the sync mode. A synchronous write does not cover earlier unsynced groups, which need an fsync. */
@@ -353,7 +360,7 @@ export class Journal<Client> {
       this.#unsynced.wrote(request);
     }
     this.#isContinued = syncMode === 'next';
-    if (this.files.advance(bytes, this.#number, this.#isContinued)) this.outbox.push({ kind: 'replaced' });
+    if (this.files.advance(bytes, this.#number, this.#isContinued)) this.effects.push({ kind: 'replaced' });
     if (this.files.wantsNext && !this.#prepareFailed) this.#prepare();
     if (syncMode === 'write') this.#settle(this.#cover());
     else if (syncMode === 'sync') this.#sync(-NEVER);
@@ -363,7 +370,7 @@ export class Journal<Client> {
 
   #acknowledgeWritten(requests: readonly Store<Client>[]): void {
     for (const { client, partition, era: writeEpoch, upTo } of this.#unsynced.ack(requests))
-      this.outbox.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: false });
+      this.effects.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: false });
     let intervalMs = NEVER;
     for (const { flushIntervalMs } of requests) {
       if (flushIntervalMs === 0) this.#syncWanted = true;
@@ -373,7 +380,7 @@ export class Journal<Client> {
     this.#syncWanted ||= requests.length === 0;
     if (intervalMs === NEVER) return;
     this.#deadline = Math.min(this.#deadline, this.#options.now() + intervalMs);
-    this.outbox.push({ kind: 'syncLater', ms: Math.floor(SYNC_AFTER * intervalMs) });
+    this.effects.push({ kind: 'syncLater', ms: Math.floor(SYNC_AFTER * intervalMs) });
   }
 
   /** Makes the written groups durable. Call it at the `syncLater` timer. */
@@ -387,7 +394,7 @@ export class Journal<Client> {
     this.#syncing = { number: this.#cover(), deadline, error: null };
     this.#syncWanted = false;
     this.#deadline = NEVER;
-    this.outbox.push({ kind: 'sync' });
+    this.effects.push({ kind: 'sync' });
   }
 
   /** An fsync covers only the writes that have ended before it begins. Returns the number of the last. */
@@ -412,7 +419,7 @@ export class Journal<Client> {
   #settle(number: number): void {
     assert(number > this.#durableNumber, 'groups must become durable in order');
     this.#durableNumber = number;
-    for (const stored of this.#unsynced.settle()) this.outbox.push(stored);
+    for (const stored of this.#unsynced.settle()) this.effects.push(stored);
     this.files.synced();
   }
 
@@ -560,7 +567,7 @@ export class Journal<Client> {
     if (!this.files.erasesNext || this.files.old > 1) return;
     if (!this.files.isOpen) {
       this.files.use();
-      this.outbox.push({ kind: 'use' });
+      this.effects.push({ kind: 'use' });
     }
     this.#flushForced = true;
     this.#syncWanted ||= this.#needsSync;
@@ -618,13 +625,13 @@ class WriteEpochs {
 /** Reclaims retired journal files: asks partitions to flush their data, then recycles or deletes the files. */
 class JournalReuse<Client> {
   readonly #files: JournalFiles;
-  readonly #outbox: JournalEffect<Client>[];
+  readonly #effects: JournalEffect<Client>[];
   /** Under memory pressure, partitions drop their tail cache when they flush. */
   #lowMemory = false;
 
-  constructor(files: JournalFiles, outbox: JournalEffect<Client>[]) {
+  constructor(files: JournalFiles, effects: JournalEffect<Client>[]) {
     this.#files = files;
-    this.#outbox = outbox;
+    this.#effects = effects;
   }
 
   /** Call after a file is retired or a partition has flushed. */
@@ -634,7 +641,7 @@ class JournalReuse<Client> {
   }
 
   collect(): void {
-    for (const name of this.#files.collect()) this.#outbox.push({ kind: 'remove', name });
+    for (const name of this.#files.collect()) this.#effects.push({ kind: 'remove', name });
   }
 
   forceFlush(): void {
@@ -644,7 +651,7 @@ class JournalReuse<Client> {
 
   #askToPack(): void {
     const partitions = this.#files.toPack(this.#lowMemory);
-    if (partitions !== null) this.#outbox.push({ kind: 'pack', partitions });
+    if (partitions !== null) this.#effects.push({ kind: 'pack', partitions });
   }
 
   /** Repeats all outstanding flush requests. */
@@ -662,6 +669,6 @@ class JournalReuse<Client> {
     const { keepBytes } = this;
     this.#askToPack();
     for (const [partition, upTo] of this.#files.toFlush(this.#lowMemory))
-      this.#outbox.push({ kind: 'flush', partition, upTo, keepBytes });
+      this.#effects.push({ kind: 'flush', partition, upTo, keepBytes });
   }
 }

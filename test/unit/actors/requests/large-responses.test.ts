@@ -2,7 +2,7 @@
 import test from 'ava';
 import { LargeResponses } from '../../../../actors/requests/large-responses.ts';
 import type { Done } from '../../../../actors/requests/request-context.ts';
-import { OUTBOX_BYTES_MAX } from '../../../../src/model/limits.ts';
+import { UNSENT_BYTES_MAX } from '../../../../src/model/limits.ts';
 
 function lineOf(count: number) {
   const begun: Done[] = [];
@@ -28,7 +28,7 @@ test('large responses are built one at a time, in order', (t) => {
 
 test('no large response is started while the output queue is full', (t) => {
   const { line, begun, client } = lineOf(10);
-  client.unsentBytes = OUTBOX_BYTES_MAX;
+  client.unsentBytes = UNSENT_BYTES_MAX;
   begun[0]?.(null, []);
   t.is(begun.length, 1);
   client.unsentBytes = 0;

@@ -26,7 +26,7 @@ test('batches that arrive during a write form the next group, with one response 
   give(journal, store(64, 0));
   t.deepEqual(kinds(take(journal)), ['prepare']);
   journal.prepared(null);
-  t.deepEqual(kinds(journal.outbox), ['use', 'write']);
+  t.deepEqual(kinds(journal.effects), ['use', 'write']);
   const first = take(journal).slice(1);
   t.is(readHeader(groupOf(first), 0, crc32c)?.count, 1);
   for (const [partition, base] of [
@@ -325,7 +325,7 @@ test('the next file is prepared in advance and used without waiting', (t) => {
   }
   journal.prepared(null);
   give(journal, store(64, 4));
-  t.deepEqual(kinds(journal.outbox), ['retire', 'flush', 'use', 'write']);
+  t.deepEqual(kinds(journal.effects), ['retire', 'flush', 'use', 'write']);
   t.like(readHeader(groupOf(take(journal)), 0, crc32c), { sequence: 2, number: 5, durable: 4 });
 });
 

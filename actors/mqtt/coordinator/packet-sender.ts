@@ -46,7 +46,7 @@ export interface Outgoing {
 export interface Feed {
   /** The message at this position needs no further delivery. */
   finished(position: number): void;
-  /** Called after each step. Passes on what has finished, and asks for more if the outbox has room. */
+  /** Called after each step. Passes on what has finished, and asks for more if the packet sender has room. */
   advance(): void;
   /** The rules have changed. Withdraws the waiting messages that the client may no longer read. */
   recheck(): void;
@@ -58,8 +58,8 @@ export type ClientTerms = Pick<
   'principal' | 'version' | 'inflightMax' | 'packetBytesMax' | 'topicAliasesMax'
 >;
 
-/** What restores an outbox after a planned move. Topic aliases are left out, because they can be assigned again. */
-export interface OutboxNote extends ClientTerms {
+/** What restores a packet sender after a planned move. Topic aliases are left out, because they can be assigned again. */
+export interface PacketSenderNote extends ClientTerms {
   readonly address: Address;
   readonly connectedAt: number;
   readonly pushes: number;
@@ -108,7 +108,7 @@ export const volatileOf = (
  *   wait behind it (`afterOutput`), so the connection gets all packets in the order of their encoding.
  * - Every waiting message belongs to an open feed, and a suspended sender pushes no packets.
  */
-export class Outbox {
+export class PacketSender {
   readonly address: Address;
   readonly principal: Principal;
   readonly connectedAt: number;
@@ -154,9 +154,9 @@ export class Outbox {
   constructor(
     environment: Environment,
     address: Address,
-    command: ClientTerms | OutboxNote,
+    command: ClientTerms | PacketSenderNote,
     inflight: Inflight,
-    dropped: Outbox['dropped'],
+    dropped: PacketSender['dropped'],
   ) {
     this.dropped = dropped;
     this.#environment = environment;
@@ -182,7 +182,7 @@ export class Outbox {
     for (const packetId of this.#inflight.lostIds()) this.encoder.ack('pubrel', packetId);
   }
 
-  handOver(): OutboxNote {
+  handOver(): PacketSenderNote {
     const { address, principal, connectedAt, encoder } = this;
     this.#inflight.save(true);
     return {
@@ -203,7 +203,7 @@ export class Outbox {
     };
   }
 
-  #takeOver({ pushes, acks, strays, hasFailedOver, lastPacketId, toResend }: OutboxNote): void {
+  #takeOver({ pushes, acks, strays, hasFailedOver, lastPacketId, toResend }: PacketSenderNote): void {
     this.isSuspended = true;
     this.#windowBytes = 0;
     this.#pushes = pushes;
@@ -294,7 +294,7 @@ export class Outbox {
       services.activity?.consumed(this.principal.user, 'mqtt', source, '', messages, payloadBytes);
   }
 
-  /** Call {@link Outbox.flush} after a run of messages. */
+  /** Call {@link PacketSender.flush} after a run of messages. */
   offer(feed: Feed, message: Outgoing, now: number): void {
     if (this.#waiting.length === 0 && (message.qos === 0 || this.quota > 0)) this.#send(feed, message, now);
     else if (this.#waiting.push({ feed, message: detached(message) }) === 1)
