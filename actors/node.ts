@@ -2,7 +2,7 @@
 
 import type { Kind, Supervision, Tree } from '../runtime/actor.ts';
 import { bridge } from '../runtime/bridge.ts';
-import { deadLetters } from '../runtime/dead-letters.ts';
+import { undeliverableLog } from '../runtime/undeliverable.ts';
 import { FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS } from '../src/model/ids.ts';
 import type { ListenerName } from '../src/model/listeners.ts';
 import { type CatalogInit, makeCatalog } from './catalog/catalog.ts';
@@ -131,7 +131,7 @@ export function nodeTree<Init extends NodeInit>(
   const listenerKeys = (shards: number): string[] =>
     everyShard(acceptingShards(shards)).flatMap((shard) => protocols.map((protocol) => `${shard}.${protocol}`));
   return {
-    'dead-letters': deadLetters,
+    'dead-letters': undeliverableLog,
     bridge,
     'plugin-gateway': pluginGateway,
     journal: {

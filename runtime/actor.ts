@@ -92,7 +92,7 @@ export interface Context<In extends Message = Message> extends Asker {
   send<To extends Message>(to: Address<To>, message: To): Sent;
   /**
    * Sends a response on the reply lane, which is never full because outstanding requests bound its size. A response to
-   * an incarnation that has ended becomes a dead letter.
+   * an incarnation that has ended is dropped as undeliverable.
    */
   reply<Answer extends Message>(to: Address<never>, message: Answer): void;
   /**

@@ -365,10 +365,10 @@ export class Cell implements KernelCell {
     else context.resources.end(this.#host.ports, !this.#endedByCrash, () => this.#settled());
   }
 
-  /** Turns the queued messages into dead letters, since their target incarnation has ended. */
+  /** Drops the queued messages as undeliverable, since their target incarnation has ended. */
   #drop(to: Address, reason: string): void {
     while (this.mailbox.take())
-      this.#host.router.deadLetter(this.mailbox.message as Message, to, this.mailbox.sender as Address, reason);
+      this.#host.router.dropUndeliverable(this.mailbox.message as Message, to, this.mailbox.sender as Address, reason);
     this.#wakeBlockedSenders();
   }
 

@@ -41,7 +41,7 @@ export interface KernelRouter {
   call(to: Address, message: Message, from: Address, isReply: boolean): boolean;
   bind(address: Address): Address;
   whenWritable(to: Address, context: KernelContext, message: Message): void;
-  deadLetter(message: Message, to: Address, from: Address, reason: string): void;
+  dropUndeliverable(message: Message, to: Address, from: Address, reason: string): void;
   watch(context: KernelContext, target: Address, isExplicit?: boolean): void;
   unwatch(context: KernelContext, name: string): void;
   forget(context: KernelContext): void;

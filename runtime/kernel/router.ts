@@ -1,16 +1,16 @@
 /**
  * Routes a shard's messages to local mailboxes or to links to other shards. Also manages watches and reports
- * undeliverable messages as dead letters.
+ * undeliverable messages.
  */
 
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { Address, Down, Kind, Message, Sent } from '../actor.ts';
 import type { Placement, Placements } from '../address.ts';
-import { DEAD_LETTERS, type DeadLetter, deadLettersAddress, GONE } from '../dead-letters.ts';
 import { asKernelRef } from '../memory/arena-ref.ts';
 import type { Counters } from '../ports.ts';
 import type { Envelope } from '../transport/envelope.ts';
 import { DOWN, type Link, REPLY, REQUEST, UNWATCH, WATCH } from '../transport/link.ts';
+import { GONE, UNDELIVERABLE_KIND, type Undeliverable, undeliverableAddress } from '../undeliverable.ts';
 import type { Cell } from './cell.ts';
 import type { KernelContext, KernelRouter, Watch } from './host.ts';
 import { LocalAddress } from './local-address.ts';
@@ -67,7 +67,7 @@ export class Router implements KernelRouter {
     if (link) return link.request(to, from, message) ? 'sent' : 'full';
     const begun = placement !== null && to.incarnation === 0 ? this.#options.begin(to.name, placement) : null;
     if (begun !== null) return this.#sendLocal(begun, to, message, from);
-    this.deadLetter(message, to, from, 'not there');
+    this.dropUndeliverable(message, to, from, 'not there');
     return 'sent';
   }
 
@@ -85,7 +85,7 @@ export class Router implements KernelRouter {
     }
     // The link may queue the reply, so the arena reference must survive a crash of the sender.
     if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(null);
-    if (!link.reply(REPLY, to, from, message)) this.deadLetter(message, to, from, 'shard away');
+    if (!link.reply(REPLY, to, from, message)) this.dropUndeliverable(message, to, from, 'shard away');
   }
 
   call(to: Address, message: Message, from: Address, isReply: boolean): boolean {
@@ -134,17 +134,17 @@ export class Router implements KernelRouter {
     }
   }
 
-  /** A message to an unreachable node is not a dead letter, because senders retry for as long as the node is down. */
+  /** A message to an unreachable node is not reported as undeliverable, because senders retry for as long as the node is down. */
   #sendRemote(kind: number, to: Address, message: Message, from: Address): Sent {
     const outcome = this.#options.remote?.transmit(kind, to, from, message);
-    if (outcome === undefined) this.deadLetter(message, to, from, 'not there');
+    if (outcome === undefined) this.dropUndeliverable(message, to, from, 'not there');
     else if (outcome === 'unreachable') message.arenaRef?.release();
     return outcome === 'full' ? 'full' : 'sent';
   }
 
   #sendLocal(cell: Cell, to: Address, message: Message, from: Address): Sent {
     if (!isAddressedBy(cell, to)) {
-      this.deadLetter(message, to, from, GONE);
+      this.dropUndeliverable(message, to, from, GONE);
       return 'sent';
     }
     if (cell.mailbox.full) return 'full';
@@ -156,9 +156,9 @@ export class Router implements KernelRouter {
   #replyLocal(cell: Cell | undefined, to: Address, message: Message, from: Address): void {
     if (cell === undefined || !isAddressedBy(cell, to)) {
       const kind = this.#options.places.find(to.name)?.kind;
-      // Late replies are expected during shutdown and do not count as dead letters.
+      // Late replies are expected during shutdown and do not count as undeliverable.
       if (kind !== undefined && !this.#options.starts(kind)) message.arenaRef?.release();
-      else this.deadLetter(message, to, from, GONE);
+      else this.dropUndeliverable(message, to, from, GONE);
       return;
     }
     if (message.arenaRef !== undefined) asKernelRef(message.arenaRef).moveTo(null);
@@ -194,16 +194,16 @@ export class Router implements KernelRouter {
     if (this.send(target, message, sender) === 'sent') return true;
     if (this.cells.get(target.name)?.active) return false;
     // The receiver is waiting to restart. Drop the request so that it does not block the link.
-    this.deadLetter(message, target, sender, 'mailbox full');
+    this.dropUndeliverable(message, target, sender, 'mailbox full');
     // Without this, the sender would wait forever for a reply or a `down`.
     this.#sendDown({ address: sender, number: ANY_WATCH }, target, 'crashed');
     return true;
   }
 
-  // ---- dead letters
+  // ---- undeliverable messages
 
-  /** Releases the message's arena reference and reports the message to the shard's dead-letter actor. */
-  deadLetter(message: Message, to: Address, from: Address, reason: string): void {
+  /** Releases the message's arena reference and reports the message to the shard's log of undeliverable messages. */
+  dropUndeliverable(message: Message, to: Address, from: Address, reason: string): void {
     message.arenaRef?.release();
     // An actor's own I/O completions and `down` notifications are dropped silently.
     if (to.name === from.name || message.type === 'down') return;
@@ -211,9 +211,9 @@ export class Router implements KernelRouter {
     // Messages to actors that a shutdown has stopped are expected, so they are only counted.
     const kind = this.#options.places.find(to.name)?.kind;
     if (kind !== undefined && !this.#options.starts(kind)) return;
-    const cell = this.cells.get(deadLettersAddress(this.#options.node, this.#options.shard).name);
-    if (cell === undefined || cell.mailbox.full || to.name.startsWith(DEAD_LETTERS)) return;
-    const letter: DeadLetter = { type: 'deadLetter', letter: message.type, to, from, reason };
+    const cell = this.cells.get(undeliverableAddress(this.#options.node, this.#options.shard).name);
+    if (cell === undefined || cell.mailbox.full || to.name.startsWith(UNDELIVERABLE_KIND)) return;
+    const letter: Undeliverable = { type: 'undeliverable', letter: message.type, to, from, reason };
     cell.enqueueRequest(letter, from);
   }
 

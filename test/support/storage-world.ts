@@ -15,11 +15,11 @@ import { PageCachePolicy } from '../../actors/partition/read/page-cache-policy.t
 import { ReadAheadBudget } from '../../actors/partition/read/read-ahead.ts';
 import type { TransactionsRequest } from '../../actors/transactions/contract.ts';
 import type { Actor, Address, Context, Message, Supervision, Tree } from '../../runtime/actor.ts';
-import { deadLetters } from '../../runtime/dead-letters.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { CrashKind, SimulatedDisk } from '../../runtime/simulated/disk.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../runtime/threads/in-process.ts';
+import { undeliverableLog } from '../../runtime/undeliverable.ts';
 import { UnindexedBudget } from '../../src/core/log/budgets.ts';
 import { parseJournalName, RESERVE_PATH } from '../../src/core/log/format/paths.ts';
 import { PACK_LIMITS, type PackLimits } from '../../src/core/log/journal/pack-set.ts';
@@ -205,7 +205,7 @@ export class StorageWorld {
     const perShard = { place: (key: string) => Number(key), begins: 'start' as const };
     const keys = (shards: number): string[] => Array.from({ length: shards }, (_, shard) => String(shard));
     return {
-      'dead-letters': deadLetters,
+      'dead-letters': undeliverableLog,
       journal: { make: this.#options.makeJournal ?? makeJournal, ...onShard, ...perShard, keys, stops: 9 },
       'metadata-cache': { make: (context: Context) => this.#metadataCache(context), ...onShard, ...perShard, keys },
       partition: {

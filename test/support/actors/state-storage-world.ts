@@ -15,9 +15,9 @@ import { CompactionLock } from '../../../actors/partition/maintenance/compaction
 import { makePartition } from '../../../actors/partition/partition.ts';
 import { PageCachePolicy } from '../../../actors/partition/read/page-cache-policy.ts';
 import type { Address, Context, Message, Supervision } from '../../../runtime/actor.ts';
-import { deadLetters } from '../../../runtime/dead-letters.ts';
 import { World } from '../../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../../runtime/threads/in-process.ts';
+import { undeliverableLog } from '../../../runtime/undeliverable.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { UnindexedBudget } from '../../../src/core/log/budgets.ts';
 import { PACK_LIMITS } from '../../../src/core/log/journal/pack-set.ts';
@@ -151,7 +151,7 @@ export class StorageNode {
       };
     };
     return {
-      'dead-letters': deadLetters,
+      'dead-letters': undeliverableLog,
       journal: { make: makeJournal, ...each, ...perShard, keys },
       partition: { make: makePartition, ...each, ...byNumber },
       catalog: { make: makeCatalog, ...each, place: () => 0, begins: 'start' as const },

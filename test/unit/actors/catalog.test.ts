@@ -227,7 +227,7 @@ test('metadata caches do not resubscribe during shutdown', (t) => {
   world.shards.shard(0).drain(3, 60_000, (names) => left.push(names));
   world.clock.advance(1_000);
   t.deepEqual(left, [[]]);
-  for (const shard of [0, 1]) t.like(world.deadLetters(shard), { total: 0 });
+  for (const shard of [0, 1]) t.like(world.undeliverable(shard), { total: 0 });
 });
 
 test('orphaned partition ids are not reused, even if the log rejects writes at first', (t) => {

@@ -194,7 +194,7 @@ const importRules: readonly ImportRule[] = [
     ours: [
       'actors/',
       'src/(model|requests|protocols|core)/',
-      'runtime/(actor|ask|ports|address|bridge|broker-time|dead-letters)\\.ts$',
+      'runtime/(actor|ask|ports|address|bridge|broker-time|undeliverable)\\.ts$',
     ],
     others: [],
     why: 'actors use Node and packages only through ports',

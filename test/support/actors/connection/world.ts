@@ -13,13 +13,13 @@ import { produceStage } from '../../../../actors/node.ts';
 import type { PartitionRequest, PartitionResponse } from '../../../../actors/partition/contract.ts';
 import { makeShardStatus } from '../../../../actors/shard-status.ts';
 import type { Actor, Address, Context, Kind, Tree } from '../../../../runtime/actor.ts';
-import { deadLetters } from '../../../../runtime/dead-letters.ts';
 import { NodeNetwork } from '../../../../runtime/net/listener.ts';
 import { NodeClock } from '../../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../../runtime/platform/random.ts';
 import type { Disk, DiskSpace, DoneWith, Logger, Network, Ports } from '../../../../runtime/ports.ts';
 import { InProcessShards } from '../../../../runtime/threads/in-process.ts';
 import { fieldsCodec } from '../../../../runtime/transport/envelope.ts';
+import { undeliverableLog } from '../../../../runtime/undeliverable.ts';
 import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { fault } from '../../../../src/model/faults.ts';
 import { GROUP_BOUNDS } from '../../../../src/model/group-settings.ts';
@@ -190,7 +190,7 @@ export class ConnectionWorld {
   #tree(): Tree {
     const onShard = (keys: (shards: number) => readonly string[]) => ({ keys, place: (key: string) => Number(key) });
     return {
-      'dead-letters': deadLetters,
+      'dead-letters': undeliverableLog,
       listener: {
         ...kindOf(makeListener as never, { keys: (shards) => Array.from({ length: shards }, (_, n) => `${n}.native`) }),
         place: (key) => Number(key.split('.')[0]),

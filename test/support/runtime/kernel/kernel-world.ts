@@ -1,6 +1,5 @@
 /** A kernel test harness: shards in one thread, with a manual clock and I/O that completes when the test says so. */
 import type { Actor, Address, Context, Down, Kind, Message, Supervision, Tree } from '../../../../runtime/actor.ts';
-import { deadLetters } from '../../../../runtime/dead-letters.ts';
 import type {
   Clock,
   Disk,
@@ -17,6 +16,7 @@ import type {
   SocketHandlers,
 } from '../../../../runtime/ports.ts';
 import { InProcessShards } from '../../../../runtime/threads/in-process.ts';
+import { undeliverableLog } from '../../../../runtime/undeliverable.ts';
 import { id, type NodeId } from '../../../../src/model/ids.ts';
 
 export const NODE: NodeId = id(1);
@@ -216,7 +216,7 @@ export class World {
     this.shards = new InProcessShards({
       node: NODE,
       shards: options.shards ?? 1,
-      tree: { 'dead-letters': deadLetters, ...tree },
+      tree: { 'dead-letters': undeliverableLog, ...tree },
       init: this,
       arenaBytes: options.arenaBytes ?? 1 << 20,
       pipeBytes: options.pipeBytes ?? 1 << 16,
@@ -227,7 +227,7 @@ export class World {
     this.clock.settle();
   }
 
-  /** Returns the names of the shard's actors, except the dead-letter actor. */
+  /** Returns the names of the shard's actors, except the log of undeliverable messages. */
   alive(shard = 0): string[] {
     return this.shards
       .shard(shard)
@@ -236,7 +236,7 @@ export class World {
       .map(({ name, state }) => (state === 'running' ? name : `${name} (${state})`));
   }
 
-  deadLetters(shard = 0): unknown {
+  undeliverable(shard = 0): unknown {
     const actors = this.shards.shard(shard).inspect().actors;
     return actors.find(({ name }) => name.startsWith('dead-letters'))?.view;
   }

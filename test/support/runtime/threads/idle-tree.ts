@@ -1,7 +1,8 @@
 /** A supervision tree whose actors stay idle. */
-import { deadLetters } from '../../../../runtime/dead-letters.ts';
+
 import type { Composition } from '../../../../runtime/threads/shard-host.ts';
+import { undeliverableLog } from '../../../../runtime/undeliverable.ts';
 
 export function compose(): Composition {
-  return { tree: { 'dead-letters': deadLetters }, init: null };
+  return { tree: { 'dead-letters': undeliverableLog }, init: null };
 }

@@ -3,9 +3,9 @@
  * saboteur on the last shard (the last two, if there are three) makes its thread fail on request.
  */
 import type { Actor, Address, Context, Message, Tree } from '../../../../runtime/actor.ts';
-import { deadLetters } from '../../../../runtime/dead-letters.ts';
 import type { SharedMemory } from '../../../../runtime/memory/arena-memory.ts';
 import type { Compose, Composition } from '../../../../runtime/threads/shard-host.ts';
+import { undeliverableLog } from '../../../../runtime/undeliverable.ts';
 
 export type Sabotage = 'exit' | 'uncaught' | 'memory' | 'escalate' | 'crash' | 'hang' | 'stop' | 'none';
 export interface TestInit {
@@ -165,7 +165,7 @@ export const compose: Compose = (init, where): Composition => {
   const restart = { directive: 'restart', crashesMax: 5, windowMs: 10_000, backoffMs: [10, 100] } as const;
   const escalate = { ...restart, directive: 'escalate' } as const;
   const tree: Tree = {
-    'dead-letters': deadLetters,
+    'dead-letters': undeliverableLog,
     counter: {
       make: (context: Context<CounterInbox>) => new Counter(context),
       supervision: restart,

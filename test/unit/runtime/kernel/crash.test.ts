@@ -32,11 +32,11 @@ function crashing(rest: Partial<Kind>) {
   return { world, seen, send };
 }
 
-test('restart: queued messages become dead letters and later ones go to the next incarnation', (t) => {
+test('restart: queued messages are dropped as undeliverable and later ones go to the next incarnation', (t) => {
   const { world, seen, send } = crashing({});
   send('a', 'boom', 'lost');
   world.clock.settle();
-  t.deepEqual(world.deadLetters(), { total: 1, kinds: [{ what: 'lost to victim: crashed', count: 1 }] });
+  t.deepEqual(world.undeliverable(), { total: 1, kinds: [{ what: 'lost to victim: crashed', count: 1 }] });
   t.true(world.alive().includes('victim/0 (resting)'));
   send('b');
   world.clock.advance(9);

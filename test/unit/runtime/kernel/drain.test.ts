@@ -76,7 +76,7 @@ test('no actor starts or restarts after its shutdown phase has begun', (t) => {
   t.deepEqual(done, [[]]);
   t.deepEqual(events, ['store boom']);
   t.is(world.counters.get('dead_letters'), 2);
-  t.deepEqual(world.deadLetters(), { total: 0, kinds: [] }, 'expected during shutdown, so counted but not logged');
+  t.deepEqual(world.undeliverable(), { total: 0, kinds: [] }, 'expected during shutdown, so counted but not logged');
 });
 
 test('an empty phase completes', (t) => {

@@ -2,7 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import type { ArenaRef, Context, Directive, Message } from '../../../../runtime/actor.ts';
-import type { DeadLettersView } from '../../../../runtime/dead-letters.ts';
+import type { UndeliverableView } from '../../../../runtime/undeliverable.ts';
 import { sized } from '../../../support/long.ts';
 import { address, isDown, kind, restart, World } from '../../../support/runtime/kernel/kernel-world.ts';
 
@@ -97,12 +97,12 @@ class Run {
     }
   }
 
-  get deadLetters(): number {
+  get undeliverable(): number {
     return this.#deadBefore + [0, 1].reduce((sum, shard) => sum + this.#lettersOf(shard), 0);
   }
 
   #lettersOf(shard: number): number {
-    return (this.world.deadLetters(shard) as DeadLettersView).total;
+    return (this.world.undeliverable(shard) as UndeliverableView).total;
   }
 
   #send(driver: Context, to: number, type: string, length: number): void {
@@ -123,13 +123,13 @@ class Run {
 }
 
 for (const directive of ['restart', 'resume', 'stop'] as const) {
-  test(`${directive}: every accepted message is handled once or becomes a dead letter, and its memory is freed`, (t) => {
+  test(`${directive}: every accepted message is handled once or is dropped as undeliverable, and its memory is freed`, (t) => {
     fc.assert(
       fc.property(fc.array(quietSteps, { maxLength: 80, size: 'max' }), (steps) => {
         const run = new Run(directive);
         for (const step of steps) run.step(step);
         run.world.clock.advance(5_000);
-        t.is(run.handled + run.deadLetters, run.sent);
+        t.is(run.handled + run.undeliverable, run.sent);
         // A resumed actor keeps its arena references until it stops.
         if (directive === 'resume') for (const shard of [0, 1]) run.world.shards.shard(shard).stop(0, () => {});
         run.world.clock.settle();
@@ -147,7 +147,7 @@ test('killing a shard neither duplicates messages nor leaks memory', (t) => {
       const run = new Run('restart');
       for (const step of steps) run.step(step);
       run.world.clock.advance(5_000);
-      t.true(run.handled + run.deadLetters <= run.sent);
+      t.true(run.handled + run.undeliverable <= run.sent);
       for (const shard of [0, 1]) t.true(run.world.shards.shard(shard).inspect().bytesLeased <= OPEN_SLAB_BYTES);
       t.deepEqual(run.world.failures, []);
     }),

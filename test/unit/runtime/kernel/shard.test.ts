@@ -1,4 +1,4 @@
-/** Messages, addresses, back-pressure and dead letters on one shard and between shards. */
+/** Messages, addresses, back-pressure and undeliverable messages on one shard and between shards. */
 import test from 'ava';
 import type { ArenaRef, Context, Kind, Message } from '../../../../runtime/actor.ts';
 import { address, kind, World } from '../../../support/runtime/kernel/kernel-world.ts';
@@ -82,14 +82,14 @@ for (const [where, shards, key] of [
     return undefined;
   });
 
-  test(`a reply to an ended incarnation ${where} is a dead letter`, (t) => {
+  test(`a reply to an ended incarnation ${where} is undeliverable`, (t) => {
     const { world, context } = drivenWorld(shards);
     const echo = address<Any>(`echo/${key}`);
     context.send(echo, { type: 'hello' });
     world.clock.settle();
     for (let i = 0; i < 2; i++) context.reply({ ...echo, incarnation: 999_999 }, { type: 'late' });
     world.clock.settle();
-    t.deepEqual(world.deadLetters(Number(key)), { total: 2, kinds: [{ what: 'late to echo: gone', count: 2 }] });
+    t.deepEqual(world.undeliverable(Number(key)), { total: 2, kinds: [{ what: 'late to echo: gone', count: 2 }] });
     t.is(world.counters.get('dead_letters'), 2);
     world.clock.advance(60_000);
     t.false(
@@ -99,11 +99,11 @@ for (const [where, shards, key] of [
   });
 }
 
-test('a message to an unknown kind is a dead letter, logged once per kind', (t) => {
+test('a message to an unknown kind is undeliverable, logged once per kind', (t) => {
   const { world, context } = drivenWorld(1);
   for (let i = 0; i < 3; i++) context.send(address<Any>(`nobody/${i}`), { type: 'hello' });
   world.clock.settle();
-  t.deepEqual(world.deadLetters(), { total: 3, kinds: [{ what: 'hello to nobody: not there', count: 3 }] });
+  t.deepEqual(world.undeliverable(), { total: 3, kinds: [{ what: 'hello to nobody: not there', count: 3 }] });
   t.is(world.logged.filter((line) => line.includes('could not be delivered')).length, 1);
   world.clock.advance(60_000);
   t.is(world.logged.filter((line) => line.includes('could not be delivered')).length, 2);

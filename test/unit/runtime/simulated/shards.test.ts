@@ -1,10 +1,10 @@
 /** Runs the actor kernel on the simulated clock and disk. */
 import test from 'ava';
 import type { Address, Context, Message, Tree } from '../../../../runtime/actor.ts';
-import { deadLetters } from '../../../../runtime/dead-letters.ts';
 import type { DiskError, DiskFile } from '../../../../runtime/ports.ts';
 import { type ThreadPorts, World } from '../../../../runtime/simulated/world.ts';
 import { InProcessShards } from '../../../../runtime/threads/in-process.ts';
+import { undeliverableLog } from '../../../../runtime/undeliverable.ts';
 import { address, kind, NODE, restart } from '../../../support/runtime/kernel/kernel-world.ts';
 
 interface Note extends Message {
@@ -68,7 +68,7 @@ function run(seed: number, kill: boolean): { acked: number[]; downs: number; byt
     context.send(writer, { type: 'append' });
   };
   const tree: Tree = {
-    'dead-letters': deadLetters,
+    'dead-letters': undeliverableLog,
     asker: kind(
       (message, context) => {
         if (message.type === 'noted') acked.push(message.at as number);

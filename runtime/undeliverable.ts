@@ -8,22 +8,23 @@
 import type { NodeId } from '../src/model/ids.ts';
 import type { Actor, Address, Context, Kind, Message } from './actor.ts';
 
-export const DEAD_LETTERS = 'dead-letters';
+/** Users see this name in lists of actors, and the counter `dead_letters` in the metrics, so both stay. */
+export const UNDELIVERABLE_KIND = 'dead-letters';
 
-/** Dead-letter reason: the target incarnation has ended. */
+/** The reason if the target incarnation has ended. */
 export const GONE = 'gone';
 
-export interface DeadLetter extends Message {
-  readonly type: 'deadLetter';
+export interface Undeliverable extends Message {
+  readonly type: 'undeliverable';
   /** Type of the message that could not be delivered. */
   readonly letter: string;
   readonly to: Address;
   readonly from: Address;
   readonly reason: string;
 }
-type Inbox = DeadLetter | { readonly type: 'report' };
+type Inbox = Undeliverable | { readonly type: 'report' };
 
-export interface DeadLettersView {
+export interface UndeliverableView {
   readonly total: number;
   readonly kinds: readonly { readonly what: string; readonly count: number }[];
 }
@@ -32,16 +33,16 @@ const REPORT_EVERY_MS = 60_000;
 /** Categories beyond this limit are counted together as `others`. */
 const KINDS_MAX = 1_000;
 
-export const deadLettersAddress = (node: NodeId, shard: number): Address<DeadLetter> => ({
+export const undeliverableAddress = (node: NodeId, shard: number): Address<Undeliverable> => ({
   node,
-  name: `${DEAD_LETTERS}/${shard}`,
+  name: `${UNDELIVERABLE_KIND}/${shard}`,
   incarnation: 0,
 });
 
-class DeadLetters implements Actor<Inbox> {
+class UndeliverableLog implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #counts = new Map<string, number>();
-  /** Dead letters since the last logged total. */
+  /** Undeliverable messages since the last logged total. */
   #unreported = 0;
 
   constructor(context: Context<Inbox>) {
@@ -50,7 +51,7 @@ class DeadLetters implements Actor<Inbox> {
 
   receive(message: Inbox): void {
     switch (message.type) {
-      case 'deadLetter':
+      case 'undeliverable':
         this.#count(message);
         break;
       case 'report':
@@ -60,12 +61,12 @@ class DeadLetters implements Actor<Inbox> {
     }
   }
 
-  inspect(): DeadLettersView {
+  inspect(): UndeliverableView {
     const kinds = [...this.#counts].map(([what, count]) => ({ what, count }));
     return { total: kinds.reduce((sum, { count }) => sum + count, 0), kinds };
   }
 
-  #count({ letter, to, from, reason }: DeadLetter): void {
+  #count({ letter, to, from, reason }: Undeliverable): void {
     const kind = to.name.split('/', 1)[0] as string;
     const what = `${letter} to ${kind}: ${reason}`;
     const known = this.#counts.get(what);
@@ -83,8 +84,8 @@ class DeadLetters implements Actor<Inbox> {
   }
 }
 
-export const deadLetters: Kind = {
-  make: (context: Context<Inbox>) => new DeadLetters(context),
+export const undeliverableLog: Kind = {
+  make: (context: Context<Inbox>) => new UndeliverableLog(context),
   supervision: { directive: 'restart', crashesMax: 10, windowMs: 60_000, backoffMs: [100, 10_000] },
   place: (key) => Number(key),
   begins: 'start',
