@@ -47,7 +47,7 @@ import {
   type SubscriptionChange,
   type WillAction,
 } from './contract.ts';
-import { credentialsOf, grantedExpiry, negotiate, type Terms } from './handshake.ts';
+import { credentialsOf, grantedExpiry, type Negotiated, negotiate } from './handshake.ts';
 import { type Entry, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { Publisher } from './publisher.ts';
 import { type Passed, RetainedGate, type RetainedLoad } from './retained-gate.ts';
@@ -88,7 +88,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   #session: Session | null = null;
   #scram: ScramLogin | null = null;
   /** Kept while the first SCRAM exchange lasts. */
-  #terms: Terms | null = null;
+  #negotiated: Negotiated | null = null;
   /** Ends the connection once the packets before it are answered. */
   #violation: MqttError | null = null;
   /** Set once another connection has the session. The text of the DISCONNECT. */
@@ -323,8 +323,8 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     encoder.version = this.#decoder.version ?? encoder.version;
     encoder.packetBytesMax = connect.properties.maximumPacketSize ?? encoder.packetBytesMax;
     encoder.explainsAcks = connect.properties.requestProblemInformation !== 0;
-    const terms = negotiate(connect, encoder.version, this.#options, () => `auto-${freshUuid(context.random)}`);
-    this.client = terms.command.clientId;
+    const negotiated = negotiate(connect, encoder.version, this.#options, () => `auto-${freshUuid(context.random)}`);
+    this.client = negotiated.command.clientId;
     const origin = {
       ...originOf(socket),
       ...(socket.expectsTls && { expectsTls: true as const }),
@@ -335,12 +335,12 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
     if (method === undefined) {
       context.when<Result<Principal>>(
         (done) => this.#security.authenticate(credentialsOf(connect), origin, done),
-        (result) => step(() => (result.ok ? this.#authorize(terms, result.value) : this.#refuse(result.fault))),
+        (result) => step(() => (result.ok ? this.#authorize(negotiated, result.value) : this.#refuse(result.fault))),
       );
       return;
     }
     this.#scram = new ScramLogin(this.#link.services.security, origin, method);
-    this.#terms = terms;
+    this.#negotiated = negotiated;
     this.#decoder.awaitsLogin = true;
     this.#verifyScram(this.#scram, connect.properties);
   }
@@ -364,42 +364,50 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   #scramAdvanced({ principal, properties }: ScramStep): void {
-    const terms = this.#terms;
+    const negotiated = this.#negotiated;
     if (principal === undefined) this.#encoder.auth(REASON.continueAuthentication, properties);
-    else if (terms !== null) {
-      this.#terms = null;
+    else if (negotiated !== null) {
+      this.#negotiated = null;
       this.#decoder.awaitsLogin = false;
-      this.#authorize({ ...terms, connack: { ...terms.connack, ...properties } }, principal);
+      this.#authorize({ ...negotiated, connack: { ...negotiated.connack, ...properties } }, principal);
     } else if (principal.user === this.user) this.#encoder.auth(REASON.success, properties);
     else this.#close(REASON.notAuthorized, 'a connection cannot change its user');
   }
 
-  #authorize(offered: Terms, loggedIn: Principal): void {
+  #authorize(offered: Negotiated, loggedIn: Principal): void {
     const security = this.#security;
     const isIdChosen = offered.connack.assignedClientId === undefined;
     if (!isIdChosen) this.client = assignedId(security, loggedIn, this.client);
-    const terms = isIdChosen ? offered : { ...offered, connack: { ...offered.connack, assignedClientId: this.client } };
+    const negotiated = isIdChosen
+      ? offered
+      : { ...offered, connack: { ...offered.connack, assignedClientId: this.client } };
     const principal = security.enabled ? { ...loggedIn, client: this.client } : loggedIn;
-    const username = security.enabled ? principal.user : terms.username;
+    const username = security.enabled ? principal.user : negotiated.username;
     const placeholders = { clientid: this.client, username, host: principal.address };
     const policy = new ClientPolicy(this.#options, security, principal, placeholders, this.#link.services.metadata);
-    const command = { ...terms.command, clientId: this.client, principal, isIdChosen, rightsVersion: security.version };
+    const command = {
+      ...negotiated.command,
+      clientId: this.client,
+      principal,
+      isIdChosen,
+      rightsVersion: security.version,
+    };
     const denial = authorizeConnect(security, command) ?? this.#link.admit(principal);
     const { will } = command;
     const willName = will === null ? ok('') : policy.willName(will.topic);
     if (denial !== null) this.#refuse(denial, principal.user);
     else if (!willName.ok) this.#refuse(willName.fault, principal.user);
-    else this.#attach(terms, policy, { ...command, will: will && { ...will, topic: willName.value } }, 1);
+    else this.#attach(negotiated, policy, { ...command, will: will && { ...will, topic: willName.value } }, 1);
   }
 
-  #attach(terms: Terms, policy: ClientPolicy, command: ConnectCommand, attempt: number): void {
+  #attach(negotiated: Negotiated, policy: ClientPolicy, command: ConnectCommand, attempt: number): void {
     const { context, services } = this.#link;
     const coordinator = leaderAddress(services.metadata, coordinatorOfScope(this.client), queueCoordinatorAddress);
     ask(this.#link, this.client, command, (result) => {
       if (result.ok) {
         context.watch(coordinator);
         const session = result.value as Connected;
-        this.#connected(terms, policy, new SessionLink(this.#link, this, coordinator, command, session), session);
+        this.#connected(negotiated, policy, new SessionLink(this.#link, this, coordinator, command, session), session);
       } else if (
         result.fault.retryable &&
         connectReasonOf(result.fault) === REASON.serverUnavailable &&
@@ -407,14 +415,14 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       )
         context.after(
           CONNECT_RETRY_MS,
-          step(() => this.#attach(terms, policy, command, attempt + 1)),
+          step(() => this.#attach(negotiated, policy, command, attempt + 1)),
         );
       else this.#refuse(result.fault, policy.principal.user);
     });
   }
 
   #connected(
-    { command, idleMs, connack, isBridge, asksForCluster }: Terms,
+    { command, idleMs, connack, isBridge, asksForCluster }: Negotiated,
     policy: ClientPolicy,
     link: SessionLink,
     session: Connected,

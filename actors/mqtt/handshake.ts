@@ -1,4 +1,4 @@
-/** Validates a CONNECT against the broker's settings, and derives the terms of the connection. */
+/** Validates a CONNECT against the broker's settings, and negotiates the parameters of the connection. */
 
 import type { Credentials } from '../../src/model/access.ts';
 import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
@@ -16,7 +16,7 @@ import { MqttError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { decodeUtf8 } from '../../src/protocols/mqtt/wire.ts';
 import type { ConnectCommand } from './contract.ts';
 
-export interface Terms {
+export interface Negotiated {
   readonly command: Omit<ConnectCommand, 'principal'>;
   readonly username: string;
   readonly isBridge: boolean;
@@ -45,7 +45,7 @@ function validate({ clientId, cleanStart, will }: Connect, version: Version): vo
 }
 
 /** @throws MqttError */
-export function negotiate(connect: Connect, version: Version, options: MqttOptions, freshId: () => string): Terms {
+export function negotiate(connect: Connect, version: Version, options: MqttOptions, freshId: () => string): Negotiated {
   validate(connect, version);
   const { cleanStart, will, properties } = connect;
   const clientId = connect.clientId || freshId();

@@ -167,7 +167,7 @@ export class Dispatcher {
       runAs,
       revoked,
       target,
-      queue.traits.deadLetterTerms,
+      queue.traits.deadLetterConditions,
       guard.interceptors,
       guard.guarding,
     ]);

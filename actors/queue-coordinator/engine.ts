@@ -39,7 +39,7 @@ import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
 import { Checkpoints } from './checkpoints.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
-import type { DeadLetterTerms, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
+import type { DeadLetterConditions, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
 import { InterceptorGuard } from './interceptor-guard.ts';
 import { KeptTopics } from './kept-topics.ts';
@@ -444,7 +444,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   /** @param own replaces the user of the dead letters that are still to be moved. */
-  delete(queue: Queue, own?: DeadLetterTerms): void {
+  delete(queue: Queue, own?: DeadLetterConditions): void {
     if (!this.state.has(queue)) return;
     if (queue.kept) this.propose({ type: 'deleted', id: queue.id });
     else if (queue.owesDeadLetters && !queue.transient && !this.#isOrphaned(queue)) this.#leaveRemains(queue, own);
@@ -458,7 +458,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     for (const consumer of queue.consumers) consumer.cancelled(reason);
   }
 
-  #leaveRemains(queue: Queue, own: DeadLetterTerms | undefined): void {
+  #leaveRemains(queue: Queue, own: DeadLetterConditions | undefined): void {
     const { id, window } = queue;
     const runAs = own ? own.runAs : this.deadLetters.runAsOf(queue);
     // Their timers would make further dead letters.

@@ -113,8 +113,9 @@ export interface DeclareOptions {
 }
 
 /** Logged with a deleted queue that still has dead letters. */
-export interface DeadLetterTerms {
+export interface DeadLetterConditions {
   readonly runAs: Principal | undefined;
+  /** The extension's own conditions. The name is stored in the queue's remains. */
   readonly terms: unknown;
 }
 
@@ -212,7 +213,7 @@ export interface ExtensionHost<Entry = unknown> {
   tagsByQueue(): Iterable<readonly [QueueHandle, Iterable<number | null>]>;
   /** Creates a queue or changes its settings. */
   declare(ref: IndexedQueueRef, settings: Partial<QueueSettings>, options?: DeclareOptions): Result<QueueHandle>;
-  delete(queue: QueueHandle, deadLetters?: DeadLetterTerms): void;
+  delete(queue: QueueHandle, deadLetters?: DeadLetterConditions): void;
   /** Call right before an operator's purge or deletion, with the id of its undo entry. */
   keep(queue: QueueHandle, undo: string | undefined, isDeletion: boolean): void;
   /** Reads unfinished messages from a position on, without leasing them. */

@@ -1,4 +1,4 @@
-/** Serves the scheduling requests of one term, and runs its delivery and cleaning. */
+/** Serves the scheduling requests of one tenure, and runs its delivery and cleaning. */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { Review } from '../../src/core/access/review.ts';
@@ -36,7 +36,7 @@ import { enterMessages } from './intake.ts';
 import { listScheduled } from './listing.ts';
 import { PayloadLog } from './payload-log.ts';
 import { Repeater } from './repeater.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 type Outcome = Result<SchedulingReply>;
 
@@ -48,7 +48,7 @@ const REQUEST_BYTES = KIB;
 const SENDER_BYTES_MIN = MIB;
 
 export class SchedulerCalls {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
@@ -56,23 +56,23 @@ export class SchedulerCalls {
   readonly #repeater: Repeater;
   readonly #deduplication: Deduplication;
   readonly #forwarder: Forwarder;
-  /** The latest claim on each topic. They are not logged, so a new term refuses all earlier ones. */
+  /** The latest claim on each topic. They are not logged, so a new tenure refuses all earlier ones. */
   readonly #claims = new Map<TopicId, number>();
 
   /** The state log must be writable. */
-  constructor(term: Term, limits: SchedulerLimits) {
-    this.#term = term;
+  constructor(tenure: Tenure, limits: SchedulerLimits) {
+    this.#tenure = tenure;
     this.#limits = limits;
-    this.#payloads = new PayloadLog(term);
-    this.#dispatcher = new Dispatcher(term, this.#payloads);
-    this.#halves = new HalfMessageCalls(term, limits, this.#payloads, this.#dispatcher);
-    this.#repeater = new Repeater(term, limits, this.#payloads, this.#dispatcher);
-    this.#deduplication = new Deduplication(term, limits);
-    this.#forwarder = new Forwarder(term, this.#payloads, (target) => this.#dispatcher.isIdle(target));
+    this.#payloads = new PayloadLog(tenure);
+    this.#dispatcher = new Dispatcher(tenure, this.#payloads);
+    this.#halves = new HalfMessageCalls(tenure, limits, this.#payloads, this.#dispatcher);
+    this.#repeater = new Repeater(tenure, limits, this.#payloads, this.#dispatcher);
+    this.#deduplication = new Deduplication(tenure, limits);
+    this.#forwarder = new Forwarder(tenure, this.#payloads, (target) => this.#dispatcher.isIdle(target));
     this.#catchUpWithClock();
     this.followClock();
     this.#repeater.start();
-    for (const target of term.schedule.targets()) this.#dispatcher.wake(target);
+    for (const target of tenure.schedule.targets()) this.#dispatcher.wake(target);
     this.#forwarder.wake();
     this.#cleanLater();
     this.#payloads.eraseInRounds();
@@ -85,21 +85,21 @@ export class SchedulerCalls {
 
   /** The targets that clients can see. */
   get #liveTargets(): Target[] {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     return schedule.targets().filter(({ id }) => !services.client.metadata.isKept(id.topic));
   }
 
   /** No leader has followed the steps since the log's last write. */
   #catchUpWithClock(): void {
-    const { log, context } = this.#term.services;
+    const { log, context } = this.#tenure.services;
     const { time } = context;
-    this.#term.steppedMs = time.steppedMs - (log.writtenAt === 0 ? 0 : time.steppedSince(log.writtenAt));
+    this.#tenure.steppedMs = time.steppedMs - (log.writtenAt === 0 ? 0 : time.steppedSince(log.writtenAt));
   }
 
   /** The caller must hold the outcome back until the log has committed. */
   serve(ask: SchedulingRequest, done: (outcome: Outcome) => void): void {
     // A half message is decided even then, because its producer does not repeat the decision.
-    if ('topic' in ask && ask.call !== 'resolveMessage' && this.#term.services.client.metadata.isKept(ask.topic))
+    if ('topic' in ask && ask.call !== 'resolveMessage' && this.#tenure.services.client.metadata.isKept(ask.topic))
       done(failed('UNKNOWN_TOPIC', `topic ${ask.topic} does not exist`));
     else this.#serve(ask, done);
   }
@@ -117,7 +117,7 @@ export class SchedulerCalls {
         break;
       case 'listScheduled':
         if (ask.claim !== undefined) this.#claims.set(ask.topic, ask.claim);
-        listScheduled(this.#term, this.#payloads, ask, done);
+        listScheduled(this.#tenure, this.#payloads, ask, done);
         break;
       case 'countScheduled':
         if (ask.sizes) done(this.#sizes());
@@ -133,13 +133,13 @@ export class SchedulerCalls {
         this.#halves.claim(ask, done);
         break;
       case 'repeat':
-        this.#term.lookUp(ask.topic, (topic) => done(topic.ok ? this.#repeater.put(ask, topic.value) : topic));
+        this.#tenure.lookUp(ask.topic, (topic) => done(topic.ok ? this.#repeater.put(ask, topic.value) : topic));
         break;
       case 'removeRepeat':
         done(this.#repeater.remove(ask));
         break;
       case 'listRepeats':
-        this.#term.lookUp(ask.topic, (topic) => done(topic.ok ? this.#repeater.list(ask, topic.value) : topic));
+        this.#tenure.lookUp(ask.topic, (topic) => done(topic.ok ? this.#repeater.list(ask, topic.value) : topic));
         break;
       default:
         unreachable(ask);
@@ -148,10 +148,10 @@ export class SchedulerCalls {
 
   /** Makes each delay keep its remaining time after a step of the clock. Call it between other work. */
   followClock(): void {
-    const { schedule, services } = this.#term;
-    const shiftMs = services.context.time.steppedMs - this.#term.steppedMs;
+    const { schedule, services } = this.#tenure;
+    const shiftMs = services.context.time.steppedMs - this.#tenure.steppedMs;
     if (shiftMs === 0) return;
-    this.#term.steppedMs += shiftMs;
+    this.#tenure.steppedMs += shiftMs;
     if (supports(services.client.metadata.cluster, 'agreedTime')) {
       services.log.propose({ type: 'payloadEnd', offset: schedule.payloadEnd, shiftMs });
       services.log.requestSnapshot();
@@ -161,18 +161,18 @@ export class SchedulerCalls {
 
   /** The clock is truncated to milliseconds, so delays count from the next one. */
   get #nextMillisecond(): number {
-    return this.#term.now + 1;
+    return this.#tenure.now + 1;
   }
 
   /** The time from which the limit on delays counts. A client may already set its dates by a clock that has stepped forward. */
   #limitStart(isDate: boolean): number {
-    return this.#nextMillisecond + (isDate ? Math.max(0, this.#term.services.context.time.expectedStepMs) : 0);
+    return this.#nextMillisecond + (isDate ? Math.max(0, this.#tenure.services.context.time.expectedStepMs) : 0);
   }
 
   /** What to add to the request's times. The node that has computed them may not have taken the same steps yet. */
   #baseTimeOf({ relative, delayedAt }: ScheduleRequest): number {
     if (relative === true) return this.#nextMillisecond;
-    return delayedAt === undefined ? 0 : Math.round(this.#term.services.context.time.steppedSince(delayedAt));
+    return delayedAt === undefined ? 0 : Math.round(this.#tenure.services.context.time.steppedSince(delayedAt));
   }
 
   #prepare(ask: PrepareMessageRequest, done: (outcome: Outcome) => void): void {
@@ -185,9 +185,9 @@ export class SchedulerCalls {
   }
 
   #schedule(ask: ScheduleRequest, done: (outcome: Result<ScheduleReply>) => void): void {
-    this.#term.lookUp(ask.topic, (topic) => {
+    this.#tenure.lookUp(ask.topic, (topic) => {
       const baseTime = this.#baseTimeOf(ask);
-      const { steppedMs } = this.#term;
+      const { steppedMs } = this.#tenure;
       const repeated = this.#repeated(ask);
       if (repeated !== null) return done(repeated);
       const sizes = topic.ok ? this.#admit(ask, baseTime, topic.value) : topic;
@@ -210,15 +210,15 @@ export class SchedulerCalls {
       );
       const full = this.#checkMemory(bytes);
       if (full !== null) return this.#refuse(ask, full, done);
-      this.#term.admitted.add(bytes);
+      this.#tenure.admitted.add(bytes);
       this.#payloads.append(ask.batch, (offset) => {
-        this.#term.admitted.add(-bytes);
+        this.#tenure.admitted.add(-bytes);
         if (!offset.ok) return done(offset);
         const retried = this.#repeated(ask);
         if (retried !== null) return done(retried);
         if (ask.claim !== undefined && ask.claim !== this.#claims.get(ask.topic))
           return done(failed('UNAVAILABLE', 'the lookup of the ids of these jobs is out of date'));
-        const shiftedBase = hasDates(ask) ? 0 : baseTime + this.#term.steppedMs - steppedMs;
+        const shiftedBase = hasDates(ask) ? 0 : baseTime + this.#tenure.steppedMs - steppedMs;
         const reply = this.#enter(ask, shiftedBase, offset.value, sizes.value, this.#deduplication.duplicates(ask));
         this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
       });
@@ -227,7 +227,7 @@ export class SchedulerCalls {
 
   /** The oldest deleted topic whose messages take room here is given up before a message is refused for lack of it. */
   #refuse(ask: ScheduleRequest, fault: Fault, done: (outcome: Result<ScheduleReply>) => void): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const { client, context } = services;
     const isShort = fault.code === 'SCHEDULER_FULL' || fault.overShare === true;
     const waiting = new Set(
@@ -237,7 +237,7 @@ export class SchedulerCalls {
     if (oldest === undefined) return void done({ ok: false, fault });
     const forget = { type: 'undo', step: { action: 'forget', ids: [oldest.kept as string] } } as const;
     askCatalog(context, forget, context.monotonic() + GIVE_UP_MS_MAX, () =>
-      this.#term.after(0, () => {
+      this.#tenure.after(0, () => {
         if (client.metadata.storedTopic(oldest.id) !== undefined) return done({ ok: false, fault });
         context.log.warn({ topic: oldest.name }, 'gave up a deleted topic that was kept for undo, to make room');
         this.#dispatcher.dropReleased(oldest.id);
@@ -253,7 +253,7 @@ export class SchedulerCalls {
       then(reply);
     else
       this.#dispatcher.watch(
-        this.#term.schedule.target(ask) as Target,
+        this.#tenure.schedule.target(ask) as Target,
         handles.filter((_, index) => !duplicates[index]).map(({ id }) => id),
         (offsets) =>
           then({
@@ -265,7 +265,7 @@ export class SchedulerCalls {
 
   /** The original outcome, if the request is a retry. */
   #repeated(ask: ScheduleRequest): Result<ScheduleReply> | null {
-    const receipt = ask.token === undefined ? undefined : this.#term.schedule.receipt(ask.token);
+    const receipt = ask.token === undefined ? undefined : this.#tenure.schedule.receipt(ask.token);
     return receipt === undefined ? null : ok(this.#replyTo(ask, receipt));
   }
 
@@ -279,7 +279,7 @@ export class SchedulerCalls {
   }
 
   #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<Measure[]> {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const { messagesMax } = this.#limits;
     const delayMsMax = Math.max(this.#limits.delayMsMax, ask.delayMsAllowed ?? 0);
     const partition = partitionAt(topic, ask);
@@ -305,19 +305,19 @@ export class SchedulerCalls {
   }
 
   #checkMemory(bytes: number): Fault | null {
-    const { budget } = this.#term.services;
+    const { budget } = this.#tenure.services;
     if (!budget.fits(bytes)) this.#forgetIdle();
     return budget.fits(bytes) ? null : budget.refusal('SCHEDULER_FULL', 'more waiting messages');
   }
 
   #forgetIdle(): void {
     this.#deduplication.expire();
-    this.#term.schedule.recharge();
+    this.#tenure.schedule.recharge();
   }
 
   #checkSender({ delegation, times }: ScheduleRequest): Fault | null {
     if (delegation === undefined) return null;
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const { bytes, bytesByUser, messagesByUser } = schedule.senderMemory;
     const { messagesMax } = this.#limits;
     const bytesMax = Math.max(SENDER_BYTES_MIN, ENTRY_BYTES * messagesMax);
@@ -351,18 +351,18 @@ export class SchedulerCalls {
       .map((time, index) => ({ deliverAt: baseTime + time, offset: baseOffset + index, ...(sizes[index] as Measure) }))
       .filter((_, index) => !duplicates?.[index]);
     const receipt = {
-      firstId: enterMessages(this.#term, this.#dispatcher, ask, messages, hasDates(ask)),
+      firstId: enterMessages(this.#tenure, this.#dispatcher, ask, messages, hasDates(ask)),
       baseTime,
       ...(duplicates?.includes(true) && { dropped: duplicates.map(Number).join('') }),
     };
     if (duplicates !== undefined) this.#deduplication.remember(ask, handlesOf(ask, receipt));
     if (token !== undefined && (messages.length > 0 || duplicates === undefined))
-      this.#term.services.log.propose({ type: 'receipt', token, ...receipt });
+      this.#tenure.services.log.propose({ type: 'receipt', token, ...receipt });
     return this.#replyTo(ask, receipt);
   }
 
   #cancel({ call, validateOnly, ...handle }: CancelScheduledRequest): Outcome {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const waiting = schedule.find(handle);
     if (waiting === undefined) return notWaiting(handle);
     if (validateOnly) return ok({ call });
@@ -372,7 +372,7 @@ export class SchedulerCalls {
   }
 
   #reschedule({ call, to, relative, ...handle }: RescheduleRequest): Outcome {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const isDate = relative !== true;
     const deliverAt = isDate ? to : this.#nextMillisecond + to;
     const refusal = checkDueTime(deliverAt, this.#limitStart(isDate), this.#limits.delayMsMax);
@@ -389,8 +389,8 @@ export class SchedulerCalls {
       .filter(({ waiting }) => waiting.count > 0)
       .map(({ id, waiting }) => ({ ...id, messages: waiting.count, deliverAt: waiting.nextDue }));
     const counts = new Map<TopicId, number>();
-    for (const { topic } of this.#term.schedule.repeats.all())
-      if (!this.#term.services.client.metadata.isKept(topic)) counts.set(topic, (counts.get(topic) ?? 0) + 1);
+    for (const { topic } of this.#tenure.schedule.repeats.all())
+      if (!this.#tenure.services.client.metadata.isKept(topic)) counts.set(topic, (counts.get(topic) ?? 0) + 1);
     const repeats = counts.size > 0 && { repeating: [...counts.keys()], repeatCounts: [...counts] };
     const appending = this.#liveTargets.flatMap(({ id, moving }) => (moving.length > 0 ? id.topic : []));
     return ok({ call: 'countScheduled', parts, appending, ...repeats });
@@ -404,7 +404,7 @@ export class SchedulerCalls {
 
   /** A delayed message is cancelled when it is due, because no account can have the name that it gets here. */
   #endUser(user: string): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const runAs = { user: `${user}\t(deleted)`, address: '', account: true } as const;
     for (const { id, waiting, senders, nextId, epoch, sequence } of schedule.targets()) {
       const own = senders.runs.find(({ delegation }) => delegation.runAs.user === user);
@@ -417,7 +417,7 @@ export class SchedulerCalls {
   }
 
   #review(query: ReviewQuery): Outcome {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     if (query.endUser !== undefined) this.#endUser(query.endUser);
     const review = new Review(services.security, query);
     for (const { id, waiting, senders, nextId, epoch, sequence } of schedule.targets()) {
@@ -448,13 +448,13 @@ export class SchedulerCalls {
   }
 
   #cleanLater(): void {
-    this.#term.after(CLEAN_INTERVAL_MS, () => {
+    this.#tenure.after(CLEAN_INTERVAL_MS, () => {
       this.#dispatcher.dropDeleted();
       this.#forwarder.wake();
       this.#halves.expire();
       this.#repeater.dropDeleted();
       for (const topic of this.#claims.keys())
-        if (this.#term.services.client.topics.get(topic) === undefined) this.#claims.delete(topic);
+        if (this.#tenure.services.client.topics.get(topic) === undefined) this.#claims.delete(topic);
       this.#forgetIdle();
       this.#payloads.clean(() => this.#cleanLater());
     });

@@ -6,7 +6,7 @@ import type { ScheduleHandle } from '../../src/model/schedule.ts';
 import { showTime } from '../../src/model/units.ts';
 import type { ScheduleRequest } from '../../src/requests/scheduling.ts';
 import type { SchedulerLimits } from './contract.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 /** The ids may take this much memory per message of `scheduler.messagesMax`, and always the minimum. */
 const BYTES_PER_MESSAGE = 24;
@@ -16,17 +16,17 @@ const EXPIRE_INTERVAL_MS = 1_000;
 const EXPIRED_PER_STEP = 20_000;
 
 export class Deduplication {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #limits: SchedulerLimits;
   #expiredAt = -Infinity;
 
-  constructor(term: Term, limits: SchedulerLimits) {
-    this.#term = term;
+  constructor(tenure: Tenure, limits: SchedulerLimits) {
+    this.#tenure = tenure;
     this.#limits = limits;
   }
 
   get #now(): number {
-    return this.#term.now;
+    return this.#tenure.now;
   }
 
   /** Tells for each message whether its id is in an open window, or earlier in the request. */
@@ -36,7 +36,7 @@ export class Deduplication {
     const earlier = new Set<string>();
     return ids.map(
       ({ id }) =>
-        earlier.size === earlier.add(id).size || this.#term.schedule.seen.original(topic, id, now) !== undefined,
+        earlier.size === earlier.add(id).size || this.#tenure.schedule.seen.original(topic, id, now) !== undefined,
     );
   }
 
@@ -53,7 +53,7 @@ export class Deduplication {
         'DELAY_TOO_LONG',
         `the deduplication window is ${showTime(windowMs)}; the limit is ${showTime(delayMsMax)}`,
       );
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const duplicates = this.duplicates(ask);
     const added = ids.reduce((sum, { id }, index) => sum + (duplicates?.[index] ? 0 : seenBytes(id)), 0);
     const size = Math.max(BYTES_MIN, BYTES_PER_MESSAGE * messagesMax);
@@ -82,7 +82,7 @@ export class Deduplication {
       const handle = handles[index];
       return handle ? [[id, now + windowMs, handle.partition, handle.deliverAt, handle.id]] : [];
     });
-    const { log, context } = this.#term.services;
+    const { log, context } = this.#tenure.services;
     if (rows.length > 0)
       log.propose({ type: 'idsSeen', topic, rows, ...(delegation && { user: delegation.runAs.user }) });
     context.count('duplicates_dropped', ids.length - rows.length);
@@ -91,7 +91,7 @@ export class Deduplication {
   /** The handle of the message that a duplicate repeats. If its window has just ended, the handle names no message. */
   originalOf({ topic, partition, ids }: ScheduleRequest, index: number): ScheduleHandle {
     return (
-      this.#term.schedule.seen.original(topic, ids?.[index]?.id ?? '', 0) ?? {
+      this.#tenure.schedule.seen.original(topic, ids?.[index]?.id ?? '', 0) ?? {
         topic,
         partition,
         deliverAt: 0,
@@ -101,7 +101,7 @@ export class Deduplication {
   }
 
   expire(): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const monotonic = services.context.monotonic();
     if (schedule.seen.nextExpiry > this.#now || monotonic < this.#expiredAt + EXPIRE_INTERVAL_MS) return;
     this.#expiredAt = monotonic;
@@ -109,8 +109,8 @@ export class Deduplication {
   }
 
   #expireBy(now: number): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     services.log.propose({ type: 'idsExpired', now, countMax: EXPIRED_PER_STEP });
-    if (schedule.seen.nextExpiry <= now) this.#term.whenCommitted(() => this.#expireBy(now));
+    if (schedule.seen.nextExpiry <= now) this.#tenure.whenCommitted(() => this.#expireBy(now));
   }
 }

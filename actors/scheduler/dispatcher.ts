@@ -22,7 +22,7 @@ import type { Topic } from '../../src/model/topic.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { PayloadLog } from './payload-log.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 const MOVE_BYTES_MAX = 256 * KIB;
 /** Bounds the payloads in memory when many partitions are due at once. */
@@ -41,7 +41,7 @@ const POSTPONE_MS = 60_000;
 const WATCH_MS_MAX = 5_000;
 
 export class Dispatcher {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #payloads: PayloadLog;
   readonly #timers = new Map<Target, Timer>();
   readonly #active = new Set<Target>();
@@ -52,23 +52,23 @@ export class Dispatcher {
   /** By message id. */
   readonly #watchers = new Map<Target, Map<number, (offset: number) => void>>();
 
-  constructor(term: Term, payloads: PayloadLog) {
-    this.#term = term;
+  constructor(tenure: Tenure, payloads: PayloadLog) {
+    this.#tenure = tenure;
     this.#payloads = payloads;
   }
 
   /** Starts the target's next move or sets its timer. Call whenever its earliest due time may have dropped. */
   wake(target: Target): void {
-    if (this.#active.has(target) || this.#term.schedule.target(target.id) !== target) return;
+    if (this.#active.has(target) || this.#tenure.schedule.target(target.id) !== target) return;
     const { delays, dates } = target.waiting;
-    const { now, dateNow } = this.#term;
+    const { now, dateNow } = this.#tenure;
     const waitMs = target.moving.length > 0 ? 0 : Math.min(delays.nextDue - now, dates.nextDue - dateNow);
     if (waitMs > 0) this.#wakeAfter(target, waitMs === Infinity ? null : Math.min(waitMs, SLEEP_MS_MAX));
     else if (this.#isDeferred(target)) this.#wakeAfter(target, RETRY_MS);
     else if (this.#active.size >= MOVES_MAX) this.#queued.add(target);
     else {
       this.#active.add(target);
-      this.#term.lookUp(target.id.topic, (topic) =>
+      this.#tenure.lookUp(target.id.topic, (topic) =>
         topic.ok ? this.#start(target, topic.value) : this.#failed(target, topic.fault),
       );
     }
@@ -76,7 +76,7 @@ export class Dispatcher {
 
   /** A standby is taking over the topic. A client that waits for its message is still a producer, and must show as one. */
   #isDeferred(target: Target): boolean {
-    const { client, context } = this.#term.services;
+    const { client, context } = this.#tenure.services;
     if (target.moving.length > 0 || this.#watchers.has(target)) return false;
     return isDeferred(client.metadata.documents, target.id.topic, context.now());
   }
@@ -91,7 +91,7 @@ export class Dispatcher {
       if (watchers.size === 0) this.#watchers.delete(target);
       then(offsets);
     };
-    const timer = this.#term.after(WATCH_MS_MAX, finish);
+    const timer = this.#tenure.after(WATCH_MS_MAX, finish);
     this.#watchers.set(target, watchers);
     for (const id of ids) watchers.set(id, (offset) => void (offsets.set(id, offset).size === ids.length && finish()));
   }
@@ -103,30 +103,30 @@ export class Dispatcher {
   /** Resumes the topics that an undo has brought back. */
   topicsChanged(): void {
     for (const target of this.#parked)
-      if (this.#term.services.client.topics.get(target.id.topic) !== undefined && this.#parked.delete(target))
+      if (this.#tenure.services.client.topics.get(target.id.topic) !== undefined && this.#parked.delete(target))
         this.wake(target);
   }
 
   /** Drops and counts the messages of deleted topics. */
   dropDeleted(): void {
-    for (const target of this.#term.schedule.targets())
-      this.#term.lookUp(target.id.topic, (topic) => {
+    for (const target of this.#tenure.schedule.targets())
+      this.#tenure.lookUp(target.id.topic, (topic) => {
         if (!topic.ok && topic.fault.code === 'UNKNOWN_TOPIC' && !this.#active.has(target)) this.#drop(target);
       });
   }
 
   dropReleased(topic: TopicId): void {
-    for (const target of this.#term.schedule.targets())
+    for (const target of this.#tenure.schedule.targets())
       if (target.id.topic === topic && this.isIdle(target)) this.#drop(target);
   }
 
   #drop(target: Target): void {
-    const { log, context, client } = this.#term.services;
+    const { log, context, client } = this.#tenure.services;
     this.#wakeAfter(target, null);
-    if (this.#term.schedule.target(target.id) !== target) return;
+    if (this.#tenure.schedule.target(target.id) !== target) return;
     const { topic } = target.id;
     if (
-      this.#term.awaitsUndo(topic) &&
+      this.#tenure.awaitsUndo(topic) &&
       (client.metadata.storedTopic(topic) || target.waiting.count + target.moving.length > 0)
     ) {
       this.#parked.add(target);
@@ -143,13 +143,13 @@ export class Dispatcher {
     else
       this.#timers.set(
         target,
-        this.#term.after(ms, () => this.wake(target)),
+        this.#tenure.after(ms, () => this.wake(target)),
       );
   }
 
   #start(target: Target, topic: Topic): void {
     if (target.moving.length === 0) {
-      const { now, dateNow } = this.#term;
+      const { now, dateNow } = this.#tenure;
       const bytesMax = Math.min(MOVE_BYTES_MAX, topic.settings.batchBytesMax - BATCH_HEADER_BYTES);
       const isCrowded = [...this.#active].reduce((sum, { moving }) => sum + moving.length, 0) >= MOVING_MAX;
       const due = takeEntries(
@@ -167,20 +167,20 @@ export class Dispatcher {
     const partition = partitionAt(topic, target.id);
     if (!partition.ok) this.#failed(target, partition.fault);
     else if (target.moving.length > 0) this.#append(target, topic, partition.value);
-    else this.#term.whenCommitted(() => this.#continue(target));
+    else this.#tenure.whenCommitted(() => this.#continue(target));
   }
 
   /** @param entries in the order of their due times. */
   #logMove(target: Target, entries: readonly DueEntry[], now: number): void {
     const { count } = target.waiting;
     assert((entries.at(-1) as DueEntry).deliverAt <= now, 'a message must not be delivered before it is due');
-    this.#term.services.log.propose({ ...target.id, type: 'moveStarted', ...storedEntries(entries) });
+    this.#tenure.services.log.propose({ ...target.id, type: 'moveStarted', ...storedEntries(entries) });
     assert(target.waiting.count === count - entries.length, 'a moving message must no longer wait');
   }
 
   /** Cancels the messages whose sender has lost a right, but postpones jobs, which must not vanish. A topic mode makes them all wait instead. */
   #authorize(target: Target, topic: Topic, due: readonly DueEntry[]): Result<DueEntry[]> {
-    const { log, context, security } = this.#term.services;
+    const { log, context, security } = this.#tenure.services;
     const refusals = new Map<Delegation | undefined, Fault | null>();
     for (const delegation of new Set(due.map(({ id }) => target.senders.of(id)))) {
       const rights = delegation?.rights ?? [onTopic('write', topic.name)];
@@ -188,8 +188,8 @@ export class Dispatcher {
       if (blocked !== null) return { ok: false, fault: blocked };
       refusals.set(delegation, denyIndirect(security, delegation?.runAs, rights));
     }
-    const { jobs } = definitionOf(this.#term.services.client.metadata.documents, topic.name).settings;
-    const to = this.#term.now + POSTPONE_MS;
+    const { jobs } = definitionOf(this.#tenure.services.client.metadata.documents, topic.name).settings;
+    const to = this.#tenure.now + POSTPONE_MS;
     return ok(
       due.filter(({ id, deliverAt }) => {
         const refusal = refusals.get(target.senders.of(id));
@@ -203,10 +203,10 @@ export class Dispatcher {
   }
 
   #append(target: Target, { settings }: Topic, partition: PartitionId): void {
-    const term = this.#term;
-    const { log, context, crc32c } = term.services;
+    const tenure = this.#tenure;
+    const { log, context, crc32c } = tenure.services;
     const producer = {
-      producerId: brokerProducerId(term.services.partition),
+      producerId: brokerProducerId(tenure.services.partition),
       producerEpoch: id<ProducerEpoch>(target.epoch),
       baseSequence: target.sequence,
     };
@@ -216,8 +216,8 @@ export class Dispatcher {
       assert(records.value.count === moving.length, 'a move must have one record for each of its messages');
       const bytes = records.value.finish(crc32c, { producer });
       if (settings.timestamps === 'append') stampTime(bytes, Math.floor(context.now()), crc32c);
-      term.whenCommitted(() =>
-        term.ask<'appended'>(partition, { type: 'append', acks: 'all', bytes }, (appended) => {
+      tenure.whenCommitted(() =>
+        tenure.ask<'appended'>(partition, { type: 'append', acks: 'all', bytes }, (appended) => {
           if (!appended.ok) return this.#failed(target, appended.fault);
           assert(
             target.moving === moving && target.sequence === producer.baseSequence,
@@ -241,7 +241,7 @@ export class Dispatcher {
   }
 
   #failed(target: Target, { code, message, retryable }: Fault): void {
-    const { log, context } = this.#term.services;
+    const { log, context } = this.#tenure.services;
     if (code === 'UNKNOWN_TOPIC') this.#drop(target);
     else {
       // A topic without fsync can lose earlier moves. This one was not stored, so a new epoch cannot duplicate it.

@@ -25,20 +25,20 @@ import {
   schedulerOf,
 } from './contract.ts';
 import type { PayloadLog } from './payload-log.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 const PAGE_BYTES_MAX = 128 * KIB;
 const RETRY_MS = 1_000;
 
 export class Forwarder {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #payloads: PayloadLog;
   readonly #isIdle: (target: Target) => boolean;
   #isRunning = false;
 
   /** @param isIdle no append of the target's messages is in flight. */
-  constructor(term: Term, payloads: PayloadLog, isIdle: (target: Target) => boolean) {
-    this.#term = term;
+  constructor(tenure: Tenure, payloads: PayloadLog, isIdle: (target: Target) => boolean) {
+    this.#tenure = tenure;
     this.#payloads = payloads;
     this.#isIdle = isIdle;
   }
@@ -50,7 +50,7 @@ export class Forwarder {
     runTask(this.#forwardAll(), (hasMore) => {
       if (!hasMore) this.#isRunning = false;
       else
-        this.#term.after(RETRY_MS, () => {
+        this.#tenure.after(RETRY_MS, () => {
           this.#isRunning = false;
           this.wake();
         });
@@ -58,14 +58,14 @@ export class Forwarder {
   }
 
   #successorOf(topic: TopicId): Topic | undefined {
-    const { metadata } = this.#term.services.client;
+    const { metadata } = this.#tenure.services.client;
     const successor = metadata.storedTopic(topic) === undefined ? metadata.successorOf(topic) : undefined;
     return successor?.kept === undefined ? successor : undefined;
   }
 
   /** Returns true if there was something to move, because some of it may have failed or have come meanwhile. */
   *#forwardAll(): Task<boolean> {
-    const { schedule } = this.#term;
+    const { schedule } = this.#tenure;
     let hasMore = false;
     for (const repeat of schedule.repeats.all()) {
       const successor = this.#successorOf(repeat.topic);
@@ -82,7 +82,7 @@ export class Forwarder {
   }
 
   *#forwardRepeat({ topic, name, timing, content, partition, delegation }: Repeat, successor: Topic): Task {
-    const { crc32c, log } = this.#term.services;
+    const { crc32c, log } = this.#tenure.services;
     const builder = new BatchBuilder(0);
     builder.add(0, content.key, content.value, content.headers);
     const place = partition !== undefined && { partition: absorbedPartition(successor, partition, null) };
@@ -93,7 +93,7 @@ export class Forwarder {
 
   /** Moves the first messages that have one sender. An undecided half message stays until its producer commits it. */
   *#forwardPage(target: Target, successor: Topic): Task<boolean> {
-    const { crc32c, log } = this.#term.services;
+    const { crc32c, log } = this.#tenure.services;
     const { moving } = target;
     const waiting = takeEntries(target.waiting.from({ deliverAt: 0, id: 0 }), PAGE_BYTES_MAX);
     const entries = moving.length > 0 ? moving : waiting.filter(({ deliverAt }) => deliverAt !== HELD);
@@ -113,7 +113,7 @@ export class Forwarder {
         request = { partition, first: id, builder: new BatchBuilder(0), times: [] };
         requests.push(request);
       }
-      request.builder.add(this.#term.now, records.key, records.value, records.headers);
+      request.builder.add(this.#tenure.now, records.key, records.value, records.headers);
       request.times.push(deliverAt);
     }
     for (const { partition, first, builder, times } of requests) {
@@ -134,18 +134,18 @@ export class Forwarder {
       for (const entry of entries)
         if (target.waiting.has(entry))
           log.propose({ ...target.id, type: 'cancelled', id: entry.id, deliverAt: entry.deliverAt });
-    yield* wait((resume) => this.#term.whenCommitted(resume));
+    yield* wait((resume) => this.#tenure.whenCommitted(resume));
     return true;
   }
 
-  /** A task that outlives its term is never resumed. */
+  /** A task that outlives its tenure is never resumed. */
   *#ask(scheduler: PartitionId, ask: SchedulingRequest): Task<boolean> {
-    const { client, context } = this.#term.services;
+    const { client, context } = this.#tenure.services;
     const response = yield* wait<SchedulerResponse>((resume) =>
       client.ask<SchedulerRequest, SchedulerResponse>(
         leaderAddress(client.metadata, scheduler, schedulerAddress),
         { type: 'scheduling', ask },
-        (answer) => this.#term.after(0, () => resume(answer)),
+        (answer) => this.#tenure.after(0, () => resume(answer)),
       ),
     );
     if (response.type === 'refused' && !response.fault.retryable)

@@ -20,7 +20,7 @@ import type {
 import type { SchedulerLimits } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { PayloadLog } from './payload-log.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 type Outcome = Result<HalfMessageReply>;
 
@@ -31,24 +31,24 @@ const CHECKS_PER_CLAIM_MAX = 64;
 const CLAIM_BYTES_MAX = 256 * KIB;
 
 export class HalfMessageCalls {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
 
-  constructor(term: Term, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
-    this.#term = term;
+  constructor(tenure: Tenure, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
+    this.#tenure = tenure;
     this.#limits = limits;
     this.#payloads = payloads;
     this.#dispatcher = dispatcher;
   }
 
   get #now(): number {
-    return this.#term.now;
+    return this.#tenure.now;
   }
 
   refusal({ checkAfterMs = 0, delegation }: PrepareMessageRequest): Fault | null {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const { delayMsMax } = this.#limits;
     if (!(checkAfterMs >= 0 && checkAfterMs <= delayMsMax))
       return fault('INVALID_REQUEST', `checkAfterMs is ${checkAfterMs}; expected 0 to ${delayMsMax}`);
@@ -65,7 +65,7 @@ export class HalfMessageCalls {
     { call, topic, partition, group, delegation, checkAfterMs = this.#limits.checkAfterMs }: PrepareMessageRequest,
     id: number,
   ): Outcome {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const message = { topic, partition, id };
     if (schedule.halves.get(message) === undefined && schedule.target(message)?.waiting.has({ deliverAt: HELD, id }))
       services.log.propose({
@@ -81,15 +81,15 @@ export class HalfMessageCalls {
   }
 
   resolve({ call, group, commit, ...message }: ResolveMessageRequest): Outcome {
-    const state = this.#term.schedule.halves.get(message);
+    const state = this.#tenure.schedule.halves.get(message);
     if (state?.group !== group)
       return failed(
         'UNKNOWN_SCHEDULED',
         `producer group ${group} has no undecided message ${message.id} for partition ${message.partition}`,
       );
     if (state.type === 'decided') return ok({ call, committed: state.committed });
-    const sender = commit ? this.#term.schedule.target(message)?.senders.of(message.id) : undefined;
-    const denied = sender && denyIndirect(this.#term.services.security, sender.runAs, sender.rights);
+    const sender = commit ? this.#tenure.schedule.target(message)?.senders.of(message.id) : undefined;
+    const denied = sender && denyIndirect(this.#tenure.services.security, sender.runAs, sender.rights);
     if (denied) return failed('ACCESS_DENIED', `the sender of message ${message.id} is refused: ${denied.message}`);
     this.#decide(state, commit);
     return ok({ call, committed: commit });
@@ -107,7 +107,7 @@ export class HalfMessageCalls {
       this.#payloads.read(entries, (read) =>
         done(
           read.ok
-            ? ok({ call, checks: this.#send(request, due, read.value.finish(this.#term.services.crc32c)) })
+            ? ok({ call, checks: this.#send(request, due, read.value.finish(this.#tenure.services.crc32c)) })
             : read,
         ),
       );
@@ -117,17 +117,17 @@ export class HalfMessageCalls {
   expire(): void {
     const now = this.#now;
     let abandoned = 0;
-    for (const half of this.#term.schedule.halves.undecided()) {
+    for (const half of this.#tenure.schedule.halves.undecided()) {
       if (!this.#isExpired(half, now)) continue;
       this.#abandon(half);
       if (++abandoned === ABANDONED_PER_STEP) break;
     }
-    if (abandoned === ABANDONED_PER_STEP) this.#term.whenCommitted(() => this.expire());
+    if (abandoned === ABANDONED_PER_STEP) this.#tenure.whenCommitted(() => this.expire());
   }
 
   /** A check-back that is withheld from its claimant must not count, or the message would be rolled back unasked. */
   #mayAnswer({ group, principal }: ClaimChecksRequest): (half: HalfMessage) => boolean {
-    const { security } = this.#term.services;
+    const { security } = this.#tenure.services;
     const known = new Map<TopicId, boolean>();
     const allows = (topic: TopicId): boolean =>
       denyIndirect(security, principal, [
@@ -145,7 +145,7 @@ export class HalfMessageCalls {
     const now = this.#now;
     const due: HalfMessage[] = [];
     let expired = 0;
-    for (const half of this.#term.schedule.halves.undecided(request.group)) {
+    for (const half of this.#tenure.schedule.halves.undecided(request.group)) {
       if (this.#isExpired(half, now)) {
         if (expired++ < ABANDONED_PER_STEP) this.#abandon(half);
       } else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
@@ -158,13 +158,13 @@ export class HalfMessageCalls {
   }
 
   #entryOf(half: HalfMessage): DueEntry {
-    const [entry] = (this.#term.schedule.target(half) as Target).waiting.from({ deliverAt: HELD, id: half.id });
+    const [entry] = (this.#tenure.schedule.target(half) as Target).waiting.from({ deliverAt: HELD, id: half.id });
     return entry as DueEntry;
   }
 
   /** @param batch the records of the leading messages of `due`. */
   #send(request: ClaimChecksRequest, due: readonly HalfMessage[], batch: Uint8Array): CheckBack[] {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     const checks: CheckBack[] = [];
     const mayAnswer = this.#mayAnswer(request);
@@ -181,12 +181,12 @@ export class HalfMessageCalls {
   }
 
   #abandon(half: HalfMessage): void {
-    this.#term.services.context.count('half_messages_abandoned', 1);
+    this.#tenure.services.context.count('half_messages_abandoned', 1);
     this.#decide(half, false);
   }
 
   #decide({ topic, partition, id }: HalfId, commit: boolean): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const handle = { topic, partition, id, deliverAt: HELD };
     services.log.propose(commit ? { ...handle, type: 'rescheduled', to: this.#now } : { ...handle, type: 'cancelled' });
     services.context.count(commit ? 'half_messages_committed' : 'half_messages_rolled_back', 1);

@@ -6,11 +6,11 @@ import type { Delegation } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
 import { FIRST_GUEST_ID, schedulerOf } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 /** Gives the messages consecutive ids, and returns the first. */
 export function enterMessages(
-  { schedule, services }: Term,
+  { schedule, services }: Tenure,
   dispatcher: Dispatcher,
   { topic, partition, delegation }: TargetId & { readonly delegation?: Delegation | undefined },
   messages: readonly Omit<DueEntry, 'id'>[],

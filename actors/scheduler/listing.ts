@@ -6,7 +6,7 @@ import { hashKey } from '../../src/model/key-hash.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { ListScheduledReply, ListScheduledRequest } from '../../src/requests/scheduling.ts';
 import type { PayloadLog } from './payload-log.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 type Selection = { readonly entries: readonly DueEntry[] } & Pick<ListScheduledReply, 'next' | 'answered'>;
 
@@ -16,7 +16,7 @@ const PAGE_BYTES_MAX = 256 * KIB;
 const ENTRIES_PER_HASH_MAX = 4;
 
 export function listScheduled(
-  { schedule, services }: Term,
+  { schedule, services }: Tenure,
   payloads: PayloadLog,
   ask: ListScheduledRequest,
   done: (outcome: Result<ListScheduledReply>) => void,

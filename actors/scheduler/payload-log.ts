@@ -11,7 +11,7 @@ import { KIB, MIB } from '../../src/model/limits.ts';
 import { headerNumber } from '../../src/model/properties.ts';
 import { Records } from '../../src/model/record.ts';
 import { TIMESTAMP_HEADER } from '../../src/model/schedule.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 type Payload = Pick<Records, 'key' | 'value' | 'headers'>;
 
@@ -25,7 +25,7 @@ const RELOCATION_BYTES = 64 * KIB;
 const RELOCATION_OFFSETS = 4_096;
 
 export class PayloadLog {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #partition: PartitionId;
   /** Appends whose entries are not logged yet. Each lands at or above its `from`. */
   readonly #appending = new Set<{ readonly from: number }>();
@@ -34,16 +34,16 @@ export class PayloadLog {
   #erasedAt = Number.NEGATIVE_INFINITY;
   #isCleaning = false;
 
-  constructor(term: Term) {
-    this.#term = term;
-    this.#partition = id(term.services.partition + SCHEDULER_PARTITIONS);
+  constructor(tenure: Tenure) {
+    this.#tenure = tenure;
+    this.#partition = id(tenure.services.partition + SCHEDULER_PARTITIONS);
   }
 
   /** Calls back with the base offset once the batch is committed. */
   append(bytes: Uint8Array, then: (offset: Result<number>) => void): void {
-    const pending = { from: this.#term.schedule.payloadEnd };
+    const pending = { from: this.#tenure.schedule.payloadEnd };
     this.#appending.add(pending);
-    this.#term.ask<'appended'>(this.#partition, { type: 'append', acks: 'all', bytes }, (appended) => {
+    this.#tenure.ask<'appended'>(this.#partition, { type: 'append', acks: 'all', bytes }, (appended) => {
       this.#appending.delete(pending);
       then(appended.ok ? ok(appended.value.baseOffset) : appended);
     });
@@ -71,22 +71,22 @@ export class PayloadLog {
 
   /** Deletes the payloads and schedules of topics with `eraseWithinMs` soon after their end. The partitions erase them. */
   eraseInRounds(): void {
-    const term = this.#term;
-    const { context, client, log } = term.services;
-    term.after(ROUND_MS_MIN, () => {
+    const tenure = this.#tenure;
+    const { context, client, log } = tenure.services;
+    tenure.after(ROUND_MS_MIN, () => {
       this.eraseInRounds();
       const shortestMs = client.metadata.eraseWithinMs();
       if (shortestMs === undefined) return;
-      for (const topic of term.repeatedTopics) {
+      for (const topic of tenure.repeatedTopics) {
         const boundMs = eraseWithinMsOf(client.metadata, client.topics.get(topic));
         if (boundMs !== undefined) log.eraseWithin(boundMs);
       }
-      // A snapshot does not show which messages have left, so the first round of a term assumes that some have.
-      const withinMs = Number.isFinite(this.#erasedAt) ? term.eraseWithinMs : shortestMs;
+      // A snapshot does not show which messages have left, so the first round of a tenure assumes that some have.
+      const withinMs = Number.isFinite(this.#erasedAt) ? tenure.eraseWithinMs : shortestMs;
       if (Number.isFinite(withinMs) && isRoundDue(context.monotonic() - this.#erasedAt, withinMs)) {
-        term.eraseWithinMs = Number.POSITIVE_INFINITY;
+        tenure.eraseWithinMs = Number.POSITIVE_INFINITY;
         this.#erasedAt = context.monotonic();
-        this.#erasesBefore = term.schedule.payloadEnd;
+        this.#erasesBefore = tenure.schedule.payloadEnd;
       }
       if (this.#erasesBefore > 0) this.clean(() => {});
     });
@@ -108,23 +108,23 @@ export class PayloadLog {
   }
 
   #clean(done: () => void): void {
-    const term = this.#term;
-    const lowest = Math.min(term.schedule.lowestOffset, ...[...this.#appending].map(({ from }) => from));
-    term.whenCommitted(() =>
-      term.ask<'measured'>(this.#partition, { type: 'measure', offset: id(lowest) }, (log) => {
+    const tenure = this.#tenure;
+    const lowest = Math.min(tenure.schedule.lowestOffset, ...[...this.#appending].map(({ from }) => from));
+    tenure.whenCommitted(() =>
+      tenure.ask<'measured'>(this.#partition, { type: 'measure', offset: id(lowest) }, (log) => {
         if (!log.ok) return done();
-        const live = term.schedule.targets().reduce((sum, { waiting }) => sum + waiting.payloadBytes, 0);
+        const live = tenure.schedule.targets().reduce((sum, { waiting }) => sum + waiting.payloadBytes, 0);
         if (log.value.begin >= this.#erasesBefore) this.#erasesBefore = 0;
         const isSparse = log.value.sizeBytes > 2 * live + GARBAGE_BYTES_MIN;
         const next = isSparse || lowest < this.#erasesBefore ? () => this.#relocate(lowest, done) : done;
         if (log.value.begin >= lowest) next();
-        else term.ask(this.#partition, { type: 'trim', offset: id(lowest) }, next);
+        else tenure.ask(this.#partition, { type: 'trim', offset: id(lowest) }, next);
       }),
     );
   }
 
   #relocate(lowest: number, done: () => void): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const target = schedule.targets().find(({ waiting }) => waiting.lowestOffset === lowest);
     if (target === undefined) {
       done();
@@ -148,7 +148,7 @@ export class PayloadLog {
   #readRun(run: readonly DueEntry[], found: Map<number, Payload>, then: (error: Fault | null) => void): void {
     const { offset } = run[0] as DueEntry;
     const bytesMax = run.reduce((sum, { size }) => sum + size + BATCH_HEADER_BYTES, 0);
-    this.#term.ask<'records'>(this.#partition, { type: 'read', offset: id(offset), bytesMax }, (read) => {
+    this.#tenure.ask<'records'>(this.#partition, { type: 'read', offset: id(offset), bytesMax }, (read) => {
       if (!read.ok && read.fault.code !== 'OFFSET_OUT_OF_RANGE') return then(read.fault);
       const count = read.ok ? extract(read.value.bytes, run, found) : 0;
       // A listing can race with the deletion of a payload that was just delivered or relocated.
@@ -160,7 +160,7 @@ export class PayloadLog {
 
   #assemble(entries: readonly DueEntry[], found: ReadonlyMap<number, Payload>, asStored: boolean): BatchBuilder {
     const builder = new BatchBuilder();
-    const now = Math.floor(this.#term.services.context.now());
+    const now = Math.floor(this.#tenure.services.context.now());
     for (const { offset } of entries) {
       const { key, value, headers } = found.get(offset) as Payload;
       const timestamp = asStored ? undefined : headerNumber(headers, TIMESTAMP_HEADER);

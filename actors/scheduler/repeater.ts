@@ -44,7 +44,7 @@ import type { SchedulerLimits } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { enterMessages } from './intake.ts';
 import type { PayloadLog } from './payload-log.ts';
-import type { Term } from './term.ts';
+import type { Tenure } from './tenure.ts';
 
 type Outcome = Result<RepeatsReply>;
 
@@ -61,7 +61,7 @@ const SLEEP_MS_MIN = 10;
 const RETRY_MS = 500;
 
 export class Repeater {
-  readonly #term: Term;
+  readonly #tenure: Tenure;
   readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
@@ -73,8 +73,8 @@ export class Repeater {
   #firing = 0;
   #timer: Timer | undefined;
 
-  constructor(term: Term, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
-    this.#term = term;
+  constructor(tenure: Tenure, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
+    this.#tenure = tenure;
     this.#limits = limits;
     this.#payloads = payloads;
     this.#dispatcher = dispatcher;
@@ -86,11 +86,11 @@ export class Repeater {
   }
 
   get #now(): number {
-    return this.#term.now;
+    return this.#tenure.now;
   }
 
   put(ask: RepeatRequest, topic: Topic): Outcome {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const { call, name, partition, batch, delegation, topic: _, ...timing } = ask;
     const content = this.#admit(ask, topic);
     if (!content.ok) return content;
@@ -119,7 +119,7 @@ export class Repeater {
   }
 
   remove({ call, topic, name, validateOnly }: RemoveRepeatRequest): Outcome {
-    if (this.#term.schedule.repeats.get({ topic, name }) === undefined)
+    if (this.#tenure.schedule.repeats.get({ topic, name }) === undefined)
       return {
         ok: false,
         fault: {
@@ -132,7 +132,7 @@ export class Repeater {
   }
 
   list({ call, after = '' }: ListRepeatsRequest, topic: Topic): Outcome {
-    const later = this.#term.schedule.repeats.all().filter((one) => one.topic === topic.id && one.name > after);
+    const later = this.#tenure.schedule.repeats.all().filter((one) => one.topic === topic.id && one.name > after);
     const repeats: RepeatReport[] = [];
     let bytes = 0;
     for (const repeat of later.sort((one, other) => (one.name < other.name ? -1 : 1))) {
@@ -147,12 +147,12 @@ export class Repeater {
   }
 
   removeAllOf(user: string): void {
-    for (const repeat of this.#term.schedule.repeats.all())
+    for (const repeat of this.#tenure.schedule.repeats.all())
       if (repeat.delegation?.runAs.user === user) this.#remove(repeat);
   }
 
   review(review: Review): void {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     for (const repeat of schedule.repeats.all()) {
       const topic = services.client.topics.get(repeat.topic);
       if (topic === undefined) continue;
@@ -168,7 +168,7 @@ export class Repeater {
    */
   realign(shiftMs: number): void {
     const now = this.#now;
-    for (const repeat of this.#term.schedule.repeats.all()) {
+    for (const repeat of this.#tenure.schedule.repeats.all()) {
       const next = this.#compile(repeat.timing);
       if (!next.ok) continue;
       let { nextAt } = repeat;
@@ -182,28 +182,28 @@ export class Repeater {
 
   /** Removes the repeating messages of deleted topics. */
   dropDeleted(): void {
-    const { repeats } = this.#term.schedule;
+    const { repeats } = this.#tenure.schedule;
     for (const topic of new Set(repeats.all().map((repeat) => repeat.topic)))
-      this.#term.lookUp(topic, (found) => {
-        if (!found.ok && !this.#term.awaitsUndo(topic))
+      this.#tenure.lookUp(topic, (found) => {
+        if (!found.ok && !this.#tenure.awaitsUndo(topic))
           for (const repeat of repeats.all()) if (repeat.topic === topic) this.#remove(repeat);
       });
   }
 
   #remove({ topic, name }: RepeatId): void {
-    this.#term.services.log.propose({ type: 'repeatRemoved', topic, name });
+    this.#tenure.services.log.propose({ type: 'repeatRemoved', topic, name });
   }
 
   // ---- admission
 
   #admit({ batch, partition }: RepeatRequest, topic: Topic): Result<MessageContent> {
-    const owned = stateRefusal(this.#term.services.client.metadata.documents, topic.name);
+    const owned = stateRefusal(this.#tenure.services.client.metadata.documents, topic.name);
     if (owned !== null) return { ok: false, fault: owned };
     const bytesMax = repeatBytesMax(topic.settings);
     if (batch.length > bytesMax) return { ok: false, fault: tooLarge(batch.length, bytesMax) };
     const place = partitionAt(topic, { topic: topic.id, partition: partition ?? id(0) });
     const sizes = place.ok
-      ? measureRecords(batch, 1, topic, this.#term.services.crc32c, this.#term.services.context.now())
+      ? measureRecords(batch, 1, topic, this.#tenure.services.crc32c, this.#tenure.services.context.now())
       : place;
     if (!sizes.ok) return sizes;
     const copy = new Uint8Array(batch);
@@ -216,12 +216,12 @@ export class Repeater {
   #checkOwner({ delegation }: Repeat, current: Repeat | undefined, topic: Topic): Fault | null {
     const owner = current?.delegation?.runAs.user;
     if (delegation === undefined || owner === undefined || owner === delegation.runAs.user) return null;
-    const denied = denyIndirect(this.#term.services.security, delegation.runAs, [onTopic('delete', topic.name)]);
+    const denied = denyIndirect(this.#tenure.services.security, delegation.runAs, [onTopic('delete', topic.name)]);
     return denied && { ...denied, message: `another user has a repeating message of this name: ${denied.message}` };
   }
 
   #checkMemory(repeat: Repeat, current: Repeat | undefined): Fault | null {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const { bytes, bytesByUser } = schedule.repeats;
     const runAs = repeat.delegation?.runAs;
     const freed = current === undefined ? 0 : repeatBytes(current);
@@ -247,7 +247,7 @@ export class Repeater {
     if (everyMs !== undefined && cron === undefined && timeZone === undefined) return ok((after) => after + everyMs);
     if (cron === undefined || everyMs !== undefined)
       return failed('INVALID_REQUEST', 'give either cron, with an optional timeZone, or everyMs');
-    const compiled = this.#compiled.get(timing) ?? this.#term.services.compileCron(cron, timeZone ?? 'UTC');
+    const compiled = this.#compiled.get(timing) ?? this.#tenure.services.compileCron(cron, timeZone ?? 'UTC');
     this.#compiled.set(timing, compiled);
     return compiled;
   }
@@ -256,14 +256,14 @@ export class Repeater {
 
   #scanAfter(ms: number): void {
     this.#timer?.cancel();
-    this.#timer = this.#term.after(ms, () => this.#scan());
+    this.#timer = this.#tenure.after(ms, () => this.#scan());
   }
 
   #scan(): void {
     const now = this.#now;
-    const all = this.#term.schedule.repeats.all();
+    const all = this.#tenure.schedule.repeats.all();
     if (all.length === 0) return;
-    const live = all.filter(({ topic }) => !this.#term.services.client.metadata.isKept(topic));
+    const live = all.filter(({ topic }) => !this.#tenure.services.client.metadata.isKept(topic));
     this.#due = live.filter(({ nextAt }) => nextAt <= now).sort((one, other) => other.nextAt - one.nextAt);
     this.#fireDue();
     const nextAt = live.reduce((first, one) => Math.min(first, this.#busy.has(one) ? Infinity : one.nextAt), Infinity);
@@ -277,26 +277,26 @@ export class Repeater {
       this.#busy.add(repeat);
       this.#firing++;
       // A turn of its own keeps the stack flat and the shard responsive.
-      this.#term.after(0, () => this.#fire(repeat, () => this.#fired(repeat)));
+      this.#tenure.after(0, () => this.#fire(repeat, () => this.#fired(repeat)));
     }
   }
 
   #fired(repeat: Repeat): void {
     this.#firing--;
-    if (this.#isCurrent(repeat)) this.#term.after(RETRY_MS, () => this.#busy.delete(repeat));
+    if (this.#isCurrent(repeat)) this.#tenure.after(RETRY_MS, () => this.#busy.delete(repeat));
     this.#fireDue();
     if (this.#firing === 0) this.#scanAfter(SLEEP_MS_MIN);
   }
 
   #isCurrent(repeat: Repeat): boolean {
-    return this.#term.schedule.repeats.get(repeat) === repeat;
+    return this.#tenure.schedule.repeats.get(repeat) === repeat;
   }
 
   #fire(repeat: Repeat, done: () => void): void {
-    const { context, crc32c } = this.#term.services;
-    this.#term.lookUp(repeat.topic, (topic) => {
+    const { context, crc32c } = this.#tenure.services;
+    this.#tenure.lookUp(repeat.topic, (topic) => {
       const next = this.#compile(repeat.timing);
-      if (!topic.ok && this.#isCurrent(repeat) && !this.#term.awaitsUndo(repeat.topic)) this.#remove(repeat);
+      if (!topic.ok && this.#isCurrent(repeat) && !this.#tenure.awaitsUndo(repeat.topic)) this.#remove(repeat);
       if (!topic.ok || !next.ok || !this.#isCurrent(repeat) || this.#obstacle(repeat, topic.value)) return done();
       const [steppedTo = 0] = context.time.steps.at(-1) ?? [];
       const { times, nextAt } = dueTicks(repeat, next.value, this.#now, steppedTo);
@@ -310,13 +310,13 @@ export class Repeater {
       const builder = new BatchBuilder(0);
       for (const time of times) builder.add(time, key, value, headersOf(repeat, time));
       const batch = builder.finish(crc32c);
-      this.#term.services.client.writes.charge(repeat.delegation?.runAs.user, batch.length);
+      this.#tenure.services.client.writes.charge(repeat.delegation?.runAs.user, batch.length);
       this.#payloads.append(batch, (base) => {
         if (base.ok && this.#isCurrent(repeat)) {
           const size = sizeOf(repeat);
           const messages = times.map((deliverAt, index) => ({ deliverAt, offset: base.value + index, size }));
           enterMessages(
-            this.#term,
+            this.#tenure,
             this.#dispatcher,
             { ...repeat, partition: partitionOf(repeat, topic.value) },
             messages,
@@ -331,7 +331,7 @@ export class Repeater {
   #advance(repeat: Repeat, nextAt: number | null, sent: number): void {
     assert(this.#isCurrent(repeat), 'a tick must fire once');
     const { topic, name, ticks } = repeat;
-    const { log, context } = this.#term.services;
+    const { log, context } = this.#tenure.services;
     context.count('repeat_ticks', sent);
     if (nextAt === null) this.#remove({ topic, name });
     else log.propose({ type: 'repeatTicked', topic, name, nextAt, ticks: ticks + sent });
@@ -339,7 +339,7 @@ export class Repeater {
 
   /** Ticks wait for these faults to clear, as they do during an outage. */
   #obstacle(repeat: Repeat, topic: Topic): Fault | null {
-    const { schedule, services } = this.#term;
+    const { schedule, services } = this.#tenure;
     const next = this.#compile(repeat.timing);
     if (!next.ok) return next.fault;
     if (schedule.count >= this.#limits.messagesMax) return fault('SCHEDULER_FULL', 'the scheduler is full');
@@ -356,7 +356,7 @@ export class Repeater {
 
   /** Ticks are skipped while the sender lacks its right. */
   #denial({ delegation }: Repeat, topic: Topic): Fault | null {
-    return denyIndirect(this.#term.services.security, delegation?.runAs, [onTopic('write', topic.name)]);
+    return denyIndirect(this.#tenure.services.security, delegation?.runAs, [onTopic('write', topic.name)]);
   }
 }
 

@@ -23,7 +23,7 @@ import { StateLog, type StateMachine } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import { SchedulerCalls } from './calls.ts';
 import { needsFormat4, type SchedulerLimits, type SchedulerRequest, type SchedulerResponse } from './contract.ts';
-import { Term } from './term.ts';
+import { Tenure } from './tenure.ts';
 
 export interface SchedulerInit extends WithServices {
   readonly codec: StateCodec;
@@ -53,8 +53,8 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   readonly #features: StoredFeatures;
   readonly #log: StateLog<ScheduleRecord>;
   readonly #limits: SchedulerLimits;
-  #term: Term;
-  /** Null until this term's log is writable. */
+  #tenure: Tenure;
+  /** Null until this tenure's log is writable. */
   #calls: SchedulerCalls | null = null;
   readonly #queued: Incoming[] = [];
   readonly #serving = new Set<Incoming>();
@@ -68,7 +68,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     this.#client = new BrokerClient(context, init);
     this.#features = new StoredFeatures(this.#client);
     this.#log = new StateLog(context, partition, this, init.codec, init.metadata);
-    this.#term = new Term({
+    this.#tenure = new Tenure({
       context,
       partition,
       log: this.#log,
@@ -89,7 +89,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     if (message.type === 'scheduling') this.#admit({ ...(message as SchedulerRequest), from });
     else if (message.type === 'drain') {
       this.#draining = true;
-      this.#endTerm(fault('SHUTTING_DOWN', 'the node is stopping'));
+      this.#endTenure(fault('SHUTTING_DOWN', 'the node is stopping'));
     } else if (!this.#log.receive(message, from)) this.#client.receive(message);
   }
 
@@ -102,28 +102,28 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   }
 
   inspect(): unknown {
-    return { waiting: this.#term.schedule.count, pendingBytes: this.#pendingBytes };
+    return { waiting: this.#tenure.schedule.count, pendingBytes: this.#pendingBytes };
   }
 
   stopped(): void {
-    this.#term.dispose();
+    this.#tenure.dispose();
   }
 
   // ---- StateMachine
 
   reset(): void {
-    this.#endTerm(fault('UNAVAILABLE', 'the scheduler is reloading its state'));
-    this.#term.dispose();
-    this.#term = new Term(this.#term.services);
+    this.#endTenure(fault('UNAVAILABLE', 'the scheduler is reloading its state'));
+    this.#tenure.dispose();
+    this.#tenure = new Tenure(this.#tenure.services);
   }
 
   apply(record: ScheduleRecord): void {
-    this.#term.schedule.apply(record);
-    if (record.type === 'repeat') this.#term.repeatedTopics.add(record.topic);
+    this.#tenure.schedule.apply(record);
+    if (record.type === 'repeat') this.#tenure.repeatedTopics.add(record.topic);
     if (record.type !== 'moveFinished' && record.type !== 'cancelled') return;
     const { metadata } = this.#client;
     const withinMs = eraseWithinMsOf(metadata, metadata.topic(record.topic)) ?? Number.POSITIVE_INFINITY;
-    this.#term.eraseWithinMs = Math.min(this.#term.eraseWithinMs, withinMs);
+    this.#tenure.eraseWithinMs = Math.min(this.#tenure.eraseWithinMs, withinMs);
   }
 
   decode(value: unknown): ScheduleRecord | null {
@@ -131,12 +131,12 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   }
 
   snapshot(): Iterable<ScheduleRecord> {
-    return this.#term.schedule.snapshot();
+    return this.#tenure.schedule.snapshot();
   }
 
   loaded(): void {
     if (this.#log.refusal === null && this.#client.topics.loaded && !this.#draining)
-      this.#calls ??= new SchedulerCalls(this.#term, this.#limits);
+      this.#calls ??= new SchedulerCalls(this.#tenure, this.#limits);
   }
 
   // ---- requests
@@ -180,8 +180,8 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     });
   }
 
-  #endTerm(reason: Fault): void {
-    this.#term.end();
+  #endTenure(reason: Fault): void {
+    this.#tenure.end();
     this.#calls = null;
     for (const incoming of this.#serving) this.#refuse(incoming, reason);
     this.#serving.clear();

@@ -92,7 +92,7 @@ export class ChannelFeed {
   *handOver(): Generator<ChannelNote> {
     const channel = this.#id;
     yield { op: 'held', channel, byQueue: this.#leased.list(), byConsumer: this.#unacked.list() };
-    yield { op: 'prefetch', channel, ...this.#credit.terms };
+    yield { op: 'prefetch', channel, ...this.#credit.prefetch };
     for (const { command, cursor } of this.#subscriptions.values())
       yield { ...command, resumeAt: cursor?.position ?? null };
   }

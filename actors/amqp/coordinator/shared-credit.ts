@@ -59,7 +59,7 @@ export class ChannelCredit {
     return this.#limit !== NO_LIMIT;
   }
 
-  get terms(): Pick<PrefetchCommand, 'count' | 'borrows'> {
+  get prefetch(): Pick<PrefetchCommand, 'count' | 'borrows'> {
     return { count: this.isLimited ? this.#limit : 0, borrows: this.#borrows };
   }
 

@@ -41,7 +41,7 @@ import {
   withPolicies,
 } from '../../../src/protocols/amqp/policies.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
-import type { DeadLetterTerms, ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
+import type { DeadLetterConditions, ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { ITEMS_PER_STEP, inSteps } from './in-steps.ts';
@@ -178,7 +178,7 @@ const POLICIES_WHEN_FULL = 4;
 export type LocalQueue = AmqpQueue & { readonly handle: QueueHandle };
 
 /** Part of the storage format: what dead letters need to know of their queue, which they may outlive. */
-export interface DeadLetterSource extends DeadLetterTerms {
+export interface DeadLetterSource extends DeadLetterConditions {
   readonly terms: { readonly name: string; readonly args: QueueArguments };
 }
 
@@ -653,7 +653,7 @@ export class VirtualHost {
     queue.handle.traits = {
       unackedUpToMemory: true,
       ranksConsumers: args['x-queue-type'] === 'quorum',
-      deadLetterTerms: [args['x-dead-letter-exchange'], this.deadLetterPolicyOf(queue)?.runAs],
+      deadLetterConditions: [args['x-dead-letter-exchange'], this.deadLetterPolicyOf(queue)?.runAs],
     };
     if (this.#isLimitedEarly(args)) this.#limitedEarly.add(queue);
     else this.#limitedEarly.delete(queue);

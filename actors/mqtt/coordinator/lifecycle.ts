@@ -17,7 +17,7 @@ import { type Environment, type Respond, refusal } from './environment.ts';
 import { FlappingDetector } from './flapping.ts';
 import type { GroupCommand } from './groups.ts';
 import type { Handover } from './handover.ts';
-import { type ClientTerms, PacketSender, type PacketSenderNote } from './packet-sender.ts';
+import { type ClientLimits, PacketSender, type PacketSenderNote } from './packet-sender.ts';
 import type { Presence } from './presence.ts';
 import type { Link, Peer, Session, SessionStore } from './session.ts';
 import { SessionFeed } from './session-feed.ts';
@@ -367,7 +367,7 @@ export class Lifecycle {
     });
   }
 
-  #link(session: Session, command: ClientTerms, from: Address): Link {
+  #link(session: Session, command: ClientLimits, from: Address): Link {
     const { matcher } = this.#store;
     const packetSender = new PacketSender(
       this.#environment,

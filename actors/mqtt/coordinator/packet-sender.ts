@@ -53,13 +53,13 @@ export interface Feed {
   close(): void;
 }
 
-export type ClientTerms = Pick<
+export type ClientLimits = Pick<
   ConnectCommand,
   'principal' | 'version' | 'inflightMax' | 'packetBytesMax' | 'topicAliasesMax'
 >;
 
 /** What restores a packet sender after a planned move. Topic aliases are left out, because they can be assigned again. */
-export interface PacketSenderNote extends ClientTerms {
+export interface PacketSenderNote extends ClientLimits {
   readonly address: Address;
   readonly connectedAt: number;
   readonly pushes: number;
@@ -154,7 +154,7 @@ export class PacketSender {
   constructor(
     environment: Environment,
     address: Address,
-    command: ClientTerms | PacketSenderNote,
+    command: ClientLimits | PacketSenderNote,
     inflight: Inflight,
     dropped: PacketSender['dropped'],
   ) {

@@ -142,10 +142,12 @@ export class Keeper {
    * Call right before a purge, deletion or reset.
    * @param end for a purge, the end offset of a partition queue's partition.
    */
-  keepAll(queue: Queue, terms: Omit<Kept, 'origin'>): void {
+  keepAll(queue: Queue, options: Omit<Kept, 'origin'>): void {
     const { backlog } = queue.window;
-    const end = backlog.indexed ? {} : { end: Math.max(terms.isWhole ? 0 : (terms.end ?? 0), endOfProgress(backlog)) };
-    const kept = this.#declare(queue, { ...terms, ...end, origin: queue.id });
+    const end = backlog.indexed
+      ? {}
+      : { end: Math.max(options.isWhole ? 0 : (options.end ?? 0), endOfProgress(backlog)) };
+    const kept = this.#declare(queue, { ...options, ...end, origin: queue.id });
     this.apply(kept, keepAll(queue, kept.kept as Kept));
   }
 

@@ -56,14 +56,14 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
         : refuse(done, parts.fault),
     );
   const uncommitted = request.share === true && isolationOf(definition) === 'read_uncommitted';
-  const terms = {
+  const acquireOptions = {
     declare,
     ...(uncommitted && { uncommitted }),
     ...(names && { names }),
     ...(reportsStarts && { reportsStarts }),
   };
   const receiveOnce = (round: ReceiveRequest, then: typeof respond): void =>
-    new Reception(context, round, terms, then).start(round.bytesMax === 0 ? [] : queues);
+    new Reception(context, round, acquireOptions, then).start(round.bytesMax === 0 ? [] : queues);
   if ((request.bytesMin ?? 0) > 1) accumulate(context, request, settings.leaseMs, receiveOnce, respond);
   else receiveOnce(request, respond);
 }
@@ -81,12 +81,12 @@ const settingsOf = ({ documents }: RequestContext['metadata'], name: string): st
   JSON.stringify(definitionOf(documents, name).settings);
 
 /** What the queue's definition contributes to each `acquire`. */
-type Terms = Pick<AcquireRequest, 'declare' | 'uncommitted' | 'names' | 'reportsStarts'>;
+type AcquireOptions = Pick<AcquireRequest, 'declare' | 'uncommitted' | 'names' | 'reportsStarts'>;
 
 class Reception {
   readonly #context: RequestContext;
   readonly #request: ReceiveRequest;
-  readonly #terms: Terms;
+  readonly #acquireOptions: AcquireOptions;
   readonly #respond: (parts: ReceivedPart[]) => void;
   readonly #parts: ReceivedPart[] = [];
   #leased = 0;
@@ -102,12 +102,12 @@ class Reception {
   constructor(
     context: RequestContext,
     request: ReceiveRequest,
-    terms: Terms,
+    acquireOptions: AcquireOptions,
     respond: (parts: ReceivedPart[]) => void,
   ) {
     this.#context = context;
     this.#request = request;
-    this.#terms = terms;
+    this.#acquireOptions = acquireOptions;
     this.#respond = respond;
   }
 
@@ -197,7 +197,7 @@ class Reception {
     };
     askQueue(
       this.#context,
-      { call: 'acquire', queue, ...this.#terms, owner, raw: (share || stored) && 'topic' in queue, ...limits },
+      { call: 'acquire', queue, ...this.#acquireOptions, owner, raw: (share || stored) && 'topic' in queue, ...limits },
       then,
     );
   }

@@ -19,7 +19,7 @@ import { contentOf } from '../queue/content.ts';
 import { ownedJobsOf } from '../queue/owned-jobs.ts';
 import type { JobsHost } from './host.ts';
 
-export interface Terms {
+export interface AddOptions {
   readonly hasOwnId: boolean;
   readonly replace: boolean;
   readonly delayMs: number;
@@ -33,7 +33,7 @@ export interface Addition {
   readonly place?: JobPlace | undefined;
 }
 
-interface Waiting extends Terms {
+interface Waiting extends AddOptions {
   readonly message: OutgoingMessage;
   readonly content: MessageContent;
   readonly isOwned: boolean;
@@ -66,7 +66,7 @@ export class JobSender {
     this.#name = name;
   }
 
-  /** Resolves with whether the queue owns its jobs. @throws CallboardError if it cannot take jobs on these terms. */
+  /** Resolves with whether the queue owns its jobs. @throws CallboardError if it cannot take jobs with these options. */
   async check(delayMs: number, replace: boolean): Promise<boolean> {
     const { connection } = this.#host;
     let owned = await ownedJobsOf(connection, this.#name);
@@ -80,15 +80,15 @@ export class JobSender {
   }
 
   /** A job whose signal has aborted is not sent. */
-  async send(given: OutgoingMessage, terms: Terms, isOwned: boolean): Promise<Addition> {
+  async send(given: OutgoingMessage, options: AddOptions, isOwned: boolean): Promise<Addition> {
     const host = this.#host;
-    const { hasOwnId, delayMs, signal } = terms;
-    const message = isOwned && (hasOwnId || delayMs > 0) ? withTerms(given, terms) : given;
+    const { hasOwnId, delayMs, signal } = options;
+    const message = isOwned && (hasOwnId || delayMs > 0) ? withOptions(given, options) : given;
     // A job without an id needs no round, but must not overtake the jobs that are waiting for one.
     if (hasOwnId || (isOwned && this.#waiting.size > 0))
       return new Promise((resolve, reject) => {
         const content = contentOf(message, host.connection.reporter);
-        this.#waiting.push({ ...terms, message, content, isOwned, resolve, reject });
+        this.#waiting.push({ ...options, message, content, isOwned, resolve, reject });
         if (!this.#isSending) void this.#drain();
       });
     if (delayMs > 0 && !isOwned) {
@@ -191,7 +191,7 @@ export class JobSender {
 }
 
 /** The jobs with ids of their own share a partition, which orders them. */
-function withTerms(message: OutgoingMessage, { hasOwnId, replace, delayMs }: Terms): OutgoingMessage {
+function withOptions(message: OutgoingMessage, { hasOwnId, replace, delayMs }: AddOptions): OutgoingMessage {
   const headers = [
     ...recordHeaders(message.headers),
     ...(delayMs > 0 ? [{ key: JOB.delay, value: String(Math.ceil(delayMs)) }] : []),

@@ -136,7 +136,7 @@ export class QueueSource {
     const { settler } = this;
     const { clock } = this.#connection.options.world;
     const startedMs = clock.monotonicMs();
-    const terms = settler.reportsStarts && { reportsStarts: true, ...(this.#names && { names: this.#names }) };
+    const acquireOptions = settler.reportsStarts && { reportsStarts: true, ...(this.#names && { names: this.#names }) };
     const {
       leaseMs,
       deliveriesMax = settler.deliveriesMax,
@@ -152,7 +152,7 @@ export class QueueSource {
           bytesMax: this.#bytesMax,
           stored: messagesMax >= STORED_FROM_MESSAGES,
           waitMs,
-          ...terms,
+          ...acquireOptions,
         },
         { stallMs: RESPONSE_MS_MAX + (waitMs > REFRESH_MS ? waitMs : 0) },
       )

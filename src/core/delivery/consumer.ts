@@ -81,5 +81,5 @@ export interface QueueTraits {
   /** A message that has returned from a consumer does not expire in the queue. Its next consumer decides that. */
   readonly keepsReturned?: boolean;
   /** What else decides whether a dead letter may be moved. Parked ones are tried again when it changes. */
-  readonly deadLetterTerms?: unknown;
+  readonly deadLetterConditions?: unknown;
 }

@@ -4,7 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
-import { Term } from '../../../actors/scheduler/term.ts';
+import { Tenure } from '../../../actors/scheduler/tenure.ts';
 import { FEATURES } from '../../../src/model/features.ts';
 import { id } from '../../../src/model/ids.ts';
 import { JOB, RESULT_PARTITIONS } from '../../../src/model/job.ts';
@@ -118,9 +118,9 @@ for (const step of ['reschedule', 'cancelScheduled'] as const)
 
 simulated('a finished job is not delayed again while its scheduler waits for the append', function* (t, fixture) {
   const { broker, topic, addition, unfinished } = fixture;
-  const { ask } = Term.prototype;
-  t.teardown(() => Object.assign(Term.prototype, { ask }));
-  Term.prototype.ask = function (log, make, then) {
+  const { ask } = Tenure.prototype;
+  t.teardown(() => Object.assign(Tenure.prototype, { ask }));
+  Tenure.prototype.ask = function (log, make, then) {
     ask.call(this, log, make, topic.partitions.includes(log) ? () => {} : (then as never));
   };
   yield* broker.call(addition(['a1'], 10));

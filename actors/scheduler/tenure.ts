@@ -1,6 +1,6 @@
 /**
- * A scheduler's state and outgoing requests between two reloads of its log. Ending the term silences all its callbacks,
- * so work that began under an earlier leadership cannot change the new state.
+ * A scheduler's state and outgoing requests between two reloads of its log. Ending the tenure silences all its
+ * callbacks, so work that began under an earlier leadership cannot change the new state.
  */
 
 import type { Context, Timer } from '../../runtime/actor.ts';
@@ -19,7 +19,7 @@ import { type Continuation, resume } from '../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
 
-/** The parts of a scheduler that outlive a term. */
+/** The parts of a scheduler that outlive a tenure. */
 export interface SchedulerServices {
   readonly context: Context<Continuation>;
   readonly partition: PartitionId;
@@ -33,7 +33,7 @@ export interface SchedulerServices {
 
 type ResponseOf<Type> = Extract<PartitionResponse, { type: Type }>;
 
-export class Term {
+export class Tenure {
   readonly schedule: Schedule;
   /** For the requests that are admitted, and wait for their payloads to be stored. */
   readonly admitted: HeapCharge;
@@ -42,7 +42,7 @@ export class Term {
   steppedMs = 0;
   /** The shortest `eraseWithinMs` of the messages that have left since the payloads were last copied forward. */
   eraseWithinMs = Number.POSITIVE_INFINITY;
-  /** The topics that have had a repeating message in this term. The state log has the contents of those. */
+  /** The topics that have had a repeating message in this tenure. The state log has the contents of those. */
   readonly repeatedTopics = new Set<TopicId>();
   #ended = false;
 
@@ -81,7 +81,7 @@ export class Term {
     );
   }
 
-  /** Runs once all earlier proposals are committed. A failed commit ends the term instead. */
+  /** Runs once all earlier proposals are committed. A failed commit ends the tenure instead. */
   whenCommitted(run: () => void): void {
     this.services.log.whenCommitted((refused) => {
       if (refused === null && !this.#ended) run();
