@@ -10,7 +10,7 @@ import type { ResetGroupReply, ResetGroupRequest } from '../../src/requests/requ
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
-type Place = ResetGroupRequest['places'][number];
+type TopicPartition = ResetGroupRequest['places'][number];
 
 export interface ResetDecision {
   /** Null if no offset could be resolved. */
@@ -23,12 +23,12 @@ export interface GroupReset {
   decide(group: Group, responses: QueryResponses, at: number, metadata?: string): ResetDecision;
 }
 
-export function planReset(places: readonly Place[], topics: GroupTopics): GroupReset {
+export function planReset(places: readonly TopicPartition[], topics: GroupTopics): GroupReset {
   const queries: PartitionQuery[] = [];
   // Resolve partition ids now, because topics may change before the responses arrive.
   const targets = places.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
-    if (partitionId === undefined) return unknownPlace(topic, topics);
+    if (partitionId === undefined) return unknownPartition(topic, topics);
     return ok(queries.push({ partition: partitionId, ask: questionFor(to) }) - 1);
   });
   const decide = (group: Group, responses: QueryResponses, at: number, metadata = ''): ResetDecision => {
@@ -36,7 +36,8 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
     const parts = places.map(({ topic, partition, to }, index) => {
       const incoming = targets[index];
       const target = incoming?.ok === true ? offsetOf(to, responses[incoming.value] ?? null) : incoming;
-      if (target?.ok !== true) return { topic, partition, fault: target?.fault ?? unknownPlace(topic, topics).fault };
+      if (target?.ok !== true)
+        return { topic, partition, fault: target?.fault ?? unknownPartition(topic, topics).fault };
       offsets.push([topic, partition, target.value, metadata, -1, at]);
       const from = committedAt(group, partitionKey(topic, partition));
       return { topic, partition, from, to: target.value };
@@ -46,14 +47,14 @@ export function planReset(places: readonly Place[], topics: GroupTopics): GroupR
   return { questions: queries, decide };
 }
 
-function questionFor(to: Place['to']): PartitionQuery['ask'] {
+function questionFor(to: TopicPartition['to']): PartitionQuery['ask'] {
   if (typeof to === 'string') return { type: 'find', at: to };
   if ('timestamp' in to) return { type: 'find', at: to.timestamp };
   // An explicit offset only needs the partition's range, which any `measure` returns.
   return { type: 'measure', offset: id(0) };
 }
 
-function offsetOf(to: Place['to'], response: QueryResponses[number]): Result<Offset> {
+function offsetOf(to: TopicPartition['to'], response: QueryResponses[number]): Result<Offset> {
   if (response === null) return failed('TIMED_OUT', 'the partition did not respond in time');
   if (response.type === 'refused') return { ok: false, fault: response.fault };
   if (response.type === 'found') return ok(response.offset);
@@ -63,7 +64,10 @@ function offsetOf(to: Place['to'], response: QueryResponses[number]): Result<Off
   return failed('OFFSET_OUT_OF_RANGE', `${to.offset} is outside of ${response.begin} to ${response.end}`);
 }
 
-function unknownPlace(topic: Place['topic'], topics: GroupTopics): { readonly ok: false; readonly fault: Fault } {
+function unknownPartition(
+  topic: TopicPartition['topic'],
+  topics: GroupTopics,
+): { readonly ok: false; readonly fault: Fault } {
   const known = topics.byId(topic);
   if (known === undefined) return { ok: false, fault: fault('UNKNOWN_TOPIC', `topic ${topic} does not exist`) };
   return failed('UNKNOWN_PARTITION', `topic ${known.name} has ${known.partitions} partitions`);

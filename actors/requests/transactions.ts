@@ -5,7 +5,7 @@
 
 import { PATTERN_TOO_COSTLY, Pattern } from '../../src/core/group/pattern.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
-import type { PackedPlace } from '../../src/core/transaction/record.ts';
+import type { PackedPartition } from '../../src/core/transaction/record.ts';
 import { type Fault, failed, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
@@ -127,7 +127,7 @@ function joinTransaction(context: RequestContext, request: JoinTransactionReques
   const locate = context.topics.locate.bind(context.topics);
   gatherEach(places, locate, (found) => {
     const lost = found.some((where) => !where.ok);
-    const packed = places.flatMap(({ topic, partition }, index): PackedPlace[] => {
+    const packed = places.flatMap(({ topic, partition }, index): PackedPartition[] => {
       const where = found[index];
       return where?.ok === true ? [[where.value, topic, partition]] : [];
     });

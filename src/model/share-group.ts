@@ -30,7 +30,7 @@ export interface ShareGroupReport {
 export const OPEN_SESSION = 0;
 export const CLOSE_SESSION = -1;
 
-interface Place {
+interface TopicPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
 }
@@ -41,8 +41,8 @@ export interface SessionStep {
   readonly member: string;
   readonly epoch: number;
   readonly fetches: boolean;
-  readonly add: readonly Place[];
-  readonly forget: readonly Place[];
+  readonly add: readonly TopicPartition[];
+  readonly forget: readonly TopicPartition[];
   /** Changes nothing, and returns the partitions if the member's session still has this id. */
   readonly verifies?: number;
 }
@@ -50,11 +50,11 @@ export interface SessionStep {
 export type SessionOutcome =
   | {
       /** The session's partitions in order of preference, if the step fetches or closes. */
-      readonly places: readonly Place[];
+      readonly places: readonly TopicPartition[];
       /** The session's id, if the step fetches. Earlier releases have none. */
       readonly id?: number;
       /** The forgotten partitions, or those of a replaced session. An earlier fetch may still wait for them. */
-      readonly dropped?: readonly Place[];
+      readonly dropped?: readonly TopicPartition[];
     }
   | { readonly error: 'not found' | 'too large' }
   | { readonly error: 'wrong epoch'; readonly expected: number };

@@ -2,7 +2,7 @@
 import type { Fault } from '../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../model/ids.ts';
 
-interface Place {
+interface TopicPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
 }
@@ -10,7 +10,7 @@ interface ProducerIdentity {
   readonly producer: number;
   readonly epoch: number;
 }
-type PartitionResult = Place & { readonly fault?: Fault };
+type PartitionResult = TopicPartition & { readonly fault?: Fault };
 
 /** Starts a producer instance: fences the previous one and aborts its open transaction. */
 export interface OpenProducerRequest {
@@ -28,7 +28,7 @@ export interface OpenProducerReply extends ProducerIdentity {
 export interface JoinTransactionRequest extends ProducerIdentity {
   readonly call: 'joinTransaction';
   readonly transaction: string;
-  readonly places: readonly Place[];
+  readonly places: readonly TopicPartition[];
   /** Groups whose offsets the transaction will commit. */
   readonly groups: readonly string[];
   /** Only check that they are already in the transaction. */
@@ -67,7 +67,7 @@ export interface InspectTransactionRequest {
 export interface InspectTransactionReply extends TransactionSummary {
   readonly call: 'inspectTransaction';
   readonly timeoutMs: number;
-  readonly places: readonly Place[];
+  readonly places: readonly TopicPartition[];
 }
 export interface TransactionsRequest {
   readonly call: 'transactions';
@@ -86,7 +86,7 @@ export interface MarkTransactionRequest extends ProducerIdentity {
   readonly coordinatorEpoch: number;
   /** Protocol 2 markers carry a bumped epoch, so a marker with the open transaction's own epoch is stale. */
   readonly protocol: 1 | 2;
-  readonly places: readonly Place[];
+  readonly places: readonly TopicPartition[];
 }
 export interface MarkTransactionReply {
   readonly call: 'markTransaction';
@@ -96,7 +96,7 @@ export interface MarkTransactionReply {
 /** Lists the active producers of partitions. */
 export interface DescribeProducersRequest {
   readonly call: 'describeProducers';
-  readonly places: readonly Place[];
+  readonly places: readonly TopicPartition[];
 }
 export interface ProducerReport extends ProducerIdentity {
   /** -1 if the producer has written nothing since its epoch was bumped. */
@@ -108,7 +108,8 @@ export interface ProducerReport extends ProducerIdentity {
 }
 export interface DescribeProducersReply {
   readonly call: 'describeProducers';
-  readonly parts: readonly (Place & ({ readonly producers: readonly ProducerReport[] } | { readonly fault: Fault }))[];
+  readonly parts: readonly (TopicPartition &
+    ({ readonly producers: readonly ProducerReport[] } | { readonly fault: Fault }))[];
 }
 
 export type TransactionRequest =

@@ -10,7 +10,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MIRRORS_HOME, mirrorsAddress } from '../contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
-import { type Fetched, type FetchPlace, isSameTopic, Source, type SourcePartition } from '../kafka/source.ts';
+import { type Fetched, type FetchPosition, isSameTopic, Source, type SourcePartition } from '../kafka/source.ts';
 import { copySchemasOf } from '../schemas/records.ts';
 import { PartitionCopy } from './partition-copy.ts';
 
@@ -191,7 +191,7 @@ export class Copier {
     this.#fetching.delete(leader);
   }
 
-  *#fetch(leader: number, places: readonly FetchPlace[], waitMs: number): Task<Fetched[]> {
+  *#fetch(leader: number, places: readonly FetchPosition[], waitMs: number): Task<Fetched[]> {
     const rate = this.#rate;
     const bytesMax = rate > 0 ? Math.min(FETCH_BYTES_MAX, Math.max(KIB, Math.ceil(rate / 4))) : FETCH_BYTES_MAX;
     const partitionBytesMax = Math.max(PARTITION_BYTES_MIN, Math.ceil(bytesMax / places.length));

@@ -31,7 +31,7 @@ export interface SourceTopic {
   readonly partitions: readonly SourcePartition[];
 }
 
-export interface FetchPlace extends SourcePartition {
+export interface FetchPosition extends SourcePartition {
   readonly offset: number;
 }
 
@@ -251,14 +251,14 @@ export class Source {
   }
 
   /** Reads up to the last stable offset. The broker serves the partitions in the given order. */
-  *fetch(leader: number, places: readonly FetchPlace[], limits: FetchLimits): Task<Fetched[]> {
+  *fetch(leader: number, places: readonly FetchPosition[], limits: FetchLimits): Task<Fetched[]> {
     if (leader < 0) throw sourceError('the partition has no leader at the source');
     const connection = yield* this.connection(leader);
     const hasIds = places.every(({ topicId }) => topicId !== NO_UUID);
     const version = connection.versionOf(fetch, 4, hasIds ? FETCH_BY_ID : FETCH_BY_ID - 1);
     const topics = [...groupBy(places, ({ topic }) => topic)].map(([topic, all]) => ({
       topic,
-      topicId: (all[0] as FetchPlace).topicId,
+      topicId: (all[0] as FetchPosition).topicId,
       partitions: all.map(({ partition, leaderEpoch, offset }) => ({
         partition,
         currentLeaderEpoch: leaderEpoch,

@@ -38,7 +38,7 @@ import {
   checkExists,
   IN_TRANSIT,
   latestRecords,
-  placesOfQueue,
+  partitionsOfQueue,
   type RecordSummary,
   refuseIf,
   serve,
@@ -179,7 +179,9 @@ export class MessageCalls implements JobHooks {
       if (record.token !== undefined && record.token === tokenOf((scheduled.get(id) as ScheduledJob).held))
         scheduled.delete(id);
     if (due.length > 0) yield* catchUp(engine, this.#router, queue);
-    const routed = new Map(placesOfQueue(engine, queue).map(({ log }) => [log, this.#router.routedTo(queue.id, log)]));
+    const routed = new Map(
+      partitionsOfQueue(engine, queue).map(({ log }) => [log, this.#router.routedTo(queue.id, log)]),
+    );
     const holders: Holders = yield* findHolders(engine, queue, this.#intake.idsOf(queue), ids);
     return { ids, scheduled, holders, routed };
   }

@@ -18,7 +18,7 @@ import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Queues, Reads } from '../roles.ts';
 import { countEnding, plainlyHeld } from './held.ts';
-import { type Place, placesOf, searchTopic } from './steps.ts';
+import { partitionsOf, searchTopic, type TopicPartition } from './steps.ts';
 
 const UNSTORED_BYTES_MAX = 4 * MIB;
 
@@ -35,14 +35,14 @@ export function* finishedTokens(
   return tokens;
 }
 
-function finishedPlaces(engine: Queues, queue: Queue, state: JobOutcome['state']): Place[] {
+function finishedPlaces(engine: Queues, queue: Queue, state: JobOutcome['state']): TopicPartition[] {
   const name = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
   const topic = engine.client.topics.get(name);
-  const places = topic === undefined ? [] : placesOf(topic);
+  const places = topic === undefined ? [] : partitionsOf(topic);
   return places.filter(({ partition }) => state === 'failed' || partition === RESULT_PARTITIONS[state]);
 }
 
-function* tokensIn(engine: Queues, place: Place, ids: readonly string[]): Task<string[]> {
+function* tokensIn(engine: Queues, place: TopicPartition, ids: readonly string[]): Task<string[]> {
   const tokens = (engine.mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
   for (let done = 0; done < ids.length; ) {
     const { messages, answered = 0 } = yield* searchTopic(engine, place, {
@@ -59,7 +59,7 @@ function unstored(
   engine: Queues,
   queue: Queue,
   state: JobOutcome['state'],
-): { place: Place; messages: MovedMessage[]; sent: number }[] {
+): { place: TopicPartition; messages: MovedMessage[]; sent: number }[] {
   const isIts = ({ headers }: MovedMessage): boolean =>
     state !== 'failed' || headerText(headers, DEAD_LETTER.queue) === queue.ref.name;
   return finishedPlaces(engine, queue, state).map((place) => {
@@ -92,7 +92,7 @@ export function* findUnstored(
 ): Task<Map<string, HeldMessage | null>> {
   const found = new Map<string, HeldMessage | null>();
   const wanted = new Set(ids);
-  const latest = new Map<string, readonly [JobOutcome['state'], Place, MovedMessage]>();
+  const latest = new Map<string, readonly [JobOutcome['state'], TopicPartition, MovedMessage]>();
   for (const state of ['failed', 'cancelled', 'completed'] as const)
     for (const { place, messages } of unstored(engine, queue, state))
       for (const message of messages) {
@@ -102,7 +102,7 @@ export function* findUnstored(
       }
   let bytes = 0;
   for (const jobId of ids.filter((one) => latest.has(one))) {
-    const [state, place, message] = latest.get(jobId) as [JobOutcome['state'], Place, MovedMessage];
+    const [state, place, message] = latest.get(jobId) as [JobOutcome['state'], TopicPartition, MovedMessage];
     found.set(jobId, null);
     if (bytes >= UNSTORED_BYTES_MAX) break;
     bytes += message.size;

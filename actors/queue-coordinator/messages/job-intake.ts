@@ -37,7 +37,7 @@ import { endHeld } from './held.ts';
 import { JobIds } from './job-ids.ts';
 import { type Holder, type Holders, isUnfinished, JobSearch } from './job-search.ts';
 import { findScheduled, type ScheduledJob, type ScheduledJobs } from './scheduled-jobs.ts';
-import { attempt, IN_TRANSIT, placesOfQueue, Refusal, refuseIf } from './steps.ts';
+import { attempt, IN_TRANSIT, partitionsOfQueue, Refusal, refuseIf } from './steps.ts';
 
 /** The token of the job that a record repeats, or the position of the running job that it waits for. */
 type Verdict = string | number;
@@ -343,7 +343,7 @@ export class JobIntake implements Screen {
     const wanted = new Set(offsets);
     const last = Math.max(...offsets);
     let next = this.#router.routedTo(queue.id, log) ?? 0;
-    let areFree = placesOfQueue(this.#engine, queue).length === 1 && last - next < FORESEEN_MAX;
+    let areFree = partitionsOfQueue(this.#engine, queue).length === 1 && last - next < FORESEEN_MAX;
     areFree &&= offsets.every((offset) => offset >= next || queue.duplicates?.holderOf(log, offset) === null);
     reader.until((waiter) => {
       while (areFree && next <= last) {
@@ -372,7 +372,7 @@ export class JobIntake implements Screen {
       : { call: 'confirmJobs', added, ...tokens };
     if (tokens || !this.idsOf(queue).isSettled || this.#homeOf(queue) !== log) commit(reply);
     // A successor may have given the id to a record of another log.
-    else if (placesOfQueue(engine, queue).length > 1) engine.whenConfirmed((failure) => respond(failure ?? reply));
+    else if (partitionsOfQueue(engine, queue).length > 1) engine.whenConfirmed((failure) => respond(failure ?? reply));
     else respond(reply);
   }
 

@@ -14,7 +14,7 @@ import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import type { Reads } from '../roles.ts';
 import { stateOf } from './held.ts';
 import type { JobIds } from './job-ids.ts';
-import { all, checkExists, type Place, placesOfQueue, searchTopic } from './steps.ts';
+import { all, checkExists, partitionsOfQueue, searchTopic, type TopicPartition } from './steps.ts';
 
 export interface Holder extends Found {
   readonly token: string | undefined;
@@ -55,7 +55,7 @@ export class JobSearch {
     this.#queue = queue;
     this.#table = table;
     this.#ids = new Set(ids);
-    const ends = placesOfQueue(engine, queue).map(({ log }) => engine.state.routed.get(log) ?? 0);
+    const ends = partitionsOfQueue(engine, queue).map(({ log }) => engine.state.routed.get(log) ?? 0);
     const end = Math.max(0, ...ends);
     for (const id of ids) {
       const hash = hashOfId(id);
@@ -85,7 +85,7 @@ export class JobSearch {
 
   *complete(): Task<Holders> {
     if (this.#unlocated.length > 0 && this.#queue.window.length > 0)
-      yield* all(placesOfQueue(this.#engine, this.#queue).map((place) => this.#locate(place)));
+      yield* all(partitionsOfQueue(this.#engine, this.#queue).map((place) => this.#locate(place)));
     this.#unlocated = [];
     for (;;) {
       const found = yield* this.#scan.complete();
@@ -100,7 +100,7 @@ export class JobSearch {
     if (this.#hashes.has(hash)) this.#ranges.add(offset);
   };
 
-  *#locate(place: Place): Task {
+  *#locate(place: TopicPartition): Task {
     for (let rest = this.#unlocated; rest.length > 0; ) {
       const { hits, messages, answered = 0 } = yield* searchTopic(this.#engine, place, { latest: rest, hits: true });
       // A node of 0.3.0 responds with the latest records instead.

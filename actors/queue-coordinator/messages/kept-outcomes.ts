@@ -22,9 +22,9 @@ import { type QueueCoordinatorRequest, type QueueCoordinatorResponse, queueCoord
 import type { Queues } from '../roles.ts';
 import { plainlyHeld } from './held.ts';
 import { countScheduled } from './scheduled-jobs.ts';
-import { all, ask, awaitMoves, type Place, placesOf, Refusal, searchTopic } from './steps.ts';
+import { all, ask, awaitMoves, partitionsOf, Refusal, searchTopic, type TopicPartition } from './steps.ts';
 
-interface Outcome extends Place {
+interface Outcome extends TopicPartition {
   readonly state: JobOutcome['state'];
   readonly queue: PartitionQueueRef;
 }
@@ -97,7 +97,7 @@ export class KeptOutcomes {
     for (const name of names) {
       const topic = client.topics.get(name);
       if (topic === undefined) return undefined;
-      for (const place of placesOf(topic).slice(0, name === names[0] ? RESULT_PARTITIONS.reports : undefined)) {
+      for (const place of partitionsOf(topic).slice(0, name === names[0] ? RESULT_PARTITIONS.reports : undefined)) {
         const queue = { name, topic: place.topic, partition: place.partition };
         const state = outcomesIn(documents, queue, name)?.state;
         if (state === undefined) return undefined;

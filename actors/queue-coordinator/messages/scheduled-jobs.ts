@@ -19,7 +19,16 @@ import type { Caller } from '../consumers.ts';
 import type { Commits, Moves, Queues } from '../roles.ts';
 import { finishedTokens } from './finished-jobs.ts';
 import { isWritten, plainlyHeld } from './held.ts';
-import { all, askScheduler, attempt, IN_TRANSIT, type Place, placesOfQueue, Refusal, refuseIf } from './steps.ts';
+import {
+  all,
+  askScheduler,
+  attempt,
+  IN_TRANSIT,
+  partitionsOfQueue,
+  Refusal,
+  refuseIf,
+  type TopicPartition,
+} from './steps.ts';
 
 export interface ScheduledJob {
   readonly held: HeldMessage;
@@ -27,8 +36,8 @@ export interface ScheduledJob {
   readonly handle: ScheduleHandle;
 }
 
-const schedulersOf = (engine: Queues, queue: Queue): (readonly [PartitionId, Place])[] =>
-  placesOfQueue(engine, queue).flatMap((place) =>
+const schedulersOf = (engine: Queues, queue: Queue): (readonly [PartitionId, TopicPartition])[] =>
+  partitionsOfQueue(engine, queue).flatMap((place) =>
     [...new Set([schedulerOf(place), homeSchedulerOf(place.topic)])].map((log) => [log, place] as const),
   );
 
@@ -73,7 +82,7 @@ export function* findScheduled(
   { claim, withValues = false }: { readonly claim?: number; readonly withValues?: boolean } = {},
 ): Task<{ jobs: Map<string, ScheduledJob>; answered: number }> {
   const jobs = new Map<string, ScheduledJob>();
-  function* search([scheduler, { topic, partition }]: readonly [PartitionId, Place]): Task<number> {
+  function* search([scheduler, { topic, partition }]: readonly [PartitionId, TopicPartition]): Task<number> {
     let done = 0;
     do {
       const messageIds = ids.slice(done, done + JOBS_PER_REQUEST_MAX);

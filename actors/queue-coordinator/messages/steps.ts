@@ -24,20 +24,20 @@ const MOVES_MS_MAX = 5_000;
 
 export const IN_TRANSIT = fault('UNAVAILABLE', 'the job is on its way into the queue');
 
-export interface Place {
+export interface TopicPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
   readonly log: PartitionId;
 }
 
-export const placesOf = ({ id: topic, partitions }: Topic): Place[] =>
+export const partitionsOf = ({ id: topic, partitions }: Topic): TopicPartition[] =>
   partitions.map((log, index) => ({ topic, partition: id(index), log }));
 
-export const placesOfQueue = ({ state, client }: Queues, queue: Queue): Place[] =>
+export const partitionsOfQueue = ({ state, client }: Queues, queue: Queue): TopicPartition[] =>
   state
     .bindingsOf(queue)
     .flatMap((topic) => client.topics.get(topic) ?? [])
-    .flatMap(placesOf);
+    .flatMap(partitionsOf);
 
 /** Ends a task with an expected failure. */
 export class Refusal extends Error {
@@ -97,7 +97,7 @@ export function* ask<To extends Message, Reply extends Answer>(
 
 export function* searchTopic(
   engine: Queues,
-  { topic, partition, log }: Place,
+  { topic, partition, log }: TopicPartition,
   query: Partial<FindMessagesRequest>,
 ): Task<FindMessagesReply> {
   const { metadata, topics } = engine.client;
@@ -124,7 +124,7 @@ const TELLING: ReadonlySet<string> = new Set([JOB.token, JOB.outcome, JOB.ifExis
 /** The latest record with each id in the queue's topics. */
 export function* latestRecords(engine: Queues, queue: Queue, ids: readonly string[]): Task<Map<string, RecordSummary>> {
   const latest = new Map<string, RecordSummary>();
-  function* search(place: Place): Task {
+  function* search(place: TopicPartition): Task {
     for (let done = 0; done < ids.length; ) {
       const reply = yield* searchTopic(engine, place, { latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX) });
       for (const message of reply.messages) {
@@ -144,7 +144,7 @@ export function* latestRecords(engine: Queues, queue: Queue, ids: readonly strin
       done += reply.answered ?? 0;
     }
   }
-  if (ids.length > 0) yield* all(placesOfQueue(engine, queue).map(search));
+  if (ids.length > 0) yield* all(partitionsOfQueue(engine, queue).map(search));
   return latest;
 }
 

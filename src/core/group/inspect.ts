@@ -40,10 +40,10 @@ function consumer(group: Group, topics: Topics): ConsumerReport {
 function inspectMember(member: Member, topics: Topics): InspectedMember {
   const { id, epoch, subscription, assigned, revoking, target } = member;
   const { client, host, instance, rack, pattern } = subscription;
-  const owned = inspectPlaces([...assigned, ...revoking], topics);
+  const owned = inspectPartitions([...assigned, ...revoking], topics);
   return {
     ...{ member: id, client, host, epoch, topics: subscription.topics },
-    ...{ owned, target: inspectPlaces(target, topics), classic: isClassicMember(member) },
+    ...{ owned, target: inspectPartitions(target, topics), classic: isClassicMember(member) },
     ...(instance === null ? {} : { instance }),
     ...(rack === '' ? {} : { rack }),
     ...(pattern === '' ? {} : { pattern }),
@@ -51,7 +51,7 @@ function inspectMember(member: Member, topics: Topics): InspectedMember {
 }
 
 /** Omits deleted topics, whose partitions are about to be revoked. */
-function inspectPlaces(keys: Iterable<PartitionKey>, topics: Topics): InspectedPartitions[] {
+function inspectPartitions(keys: Iterable<PartitionKey>, topics: Topics): InspectedPartitions[] {
   return toTopicPartitions(keys).flatMap(({ topic, partitions }) => {
     const known = topics.byId(topic);
     return known === undefined ? [] : [{ topic, name: known.name, partitions }];

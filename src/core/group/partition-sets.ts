@@ -4,9 +4,9 @@ import type { TopicPartitions } from '../../model/group.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 
-declare const placeBrand: unique symbol;
+declare const partitionBrand: unique symbol;
 /** Topic id times {@link STRIDE}, plus the partition index. Sorts by topic, then by partition. */
-export type PartitionKey = number & { readonly [placeBrand]: 'PlaceKey' };
+export type PartitionKey = number & { readonly [partitionBrand]: 'PartitionKey' };
 
 /** A power of two above any partition index. */
 const STRIDE = 16_384;

@@ -11,14 +11,14 @@ import { HeapCharge } from '../../model/heap-charge.ts';
 import { PARTITIONS_PER_REQUEST_MAX } from '../../model/limits.ts';
 import { CLOSE_SESSION, OPEN_SESSION, type SessionOutcome, type SessionStep } from '../../model/share-group.ts';
 
-type Place = SessionStep['add'][number];
+type TopicPartition = SessionStep['add'][number];
 
 interface Session {
   readonly key: string;
   readonly id: number;
   /** The user who opened it, and whose share it counts against. */
   readonly user: string | undefined;
-  readonly places: Map<string, Place>;
+  readonly places: Map<string, TopicPartition>;
   epoch: number;
   /** The connection that last fetched with it; null once that has closed or turned to another session. */
   holder: string | null;
@@ -29,13 +29,13 @@ const EPOCH_MAX = 2 ** 31 - 1;
 const ORPHANS_WEIGHT_MAX = 20_000;
 const SESSION_WEIGHT = 10;
 const SESSION_BYTES = 700;
-const PLACE_BYTES = 180;
+const PARTITION_BYTES = 180;
 /** The sessions without a holder make way once they take this part of the free memory. */
 const ORPHANS_SHARE = 1 / 32;
 
-const bytesOf = (key: string, places: number): number => SESSION_BYTES + 2 * key.length + PLACE_BYTES * places;
+const bytesOf = (key: string, places: number): number => SESSION_BYTES + 2 * key.length + PARTITION_BYTES * places;
 
-const keyOf = ({ topic, partition }: Place): string => `${topic}/${partition}`;
+const keyOf = ({ topic, partition }: TopicPartition): string => `${topic}/${partition}`;
 
 export class ShareSessions {
   readonly charge: HeapCharge;
@@ -69,7 +69,7 @@ export class ShareSessions {
     const known = this.#sessions.get(key);
     const added = add.filter((place) => !known?.places.has(keyOf(place))).length;
     this.#trimOrphans();
-    const bytes = known === undefined ? bytesOf(key, added) : PLACE_BYTES * added;
+    const bytes = known === undefined ? bytesOf(key, added) : PARTITION_BYTES * added;
     if (!this.charge.mayGrow(bytes)) return this.#budget.refusal('OVERLOADED', 'the share session');
     return this.#budget.checkRequests(allowance, bytes);
   }
@@ -97,7 +97,7 @@ export class ShareSessions {
     const { size } = session.places;
     for (const place of add) session.places.set(keyOf(place), place);
     for (const place of forget) if (session.places.delete(keyOf(place))) dropped.push(place);
-    this.#note(session.user, PLACE_BYTES * (session.places.size - size));
+    this.#note(session.user, PARTITION_BYTES * (session.places.size - size));
     const isTooLarge = session.places.size > PARTITIONS_PER_REQUEST_MAX;
     if (isTooLarge || epoch === CLOSE_SESSION) {
       this.#remove(session);
@@ -124,7 +124,7 @@ export class ShareSessions {
   }
 
   #trimOrphans(): void {
-    const weightMax = Math.min(ORPHANS_WEIGHT_MAX, (ORPHANS_SHARE * this.#budget.freeBytes) / PLACE_BYTES);
+    const weightMax = Math.min(ORPHANS_WEIGHT_MAX, (ORPHANS_SHARE * this.#budget.freeBytes) / PARTITION_BYTES);
     for (const oldest of this.#orphans.keys()) {
       if (this.#orphansWeight <= weightMax) break;
       this.#remove(oldest);
@@ -161,7 +161,7 @@ export class ShareSessions {
 }
 
 /** Returns the partitions and moves the first to the end, so that each gets its turn at the front. */
-function rotate(places: Map<string, Place>): Place[] {
+function rotate(places: Map<string, TopicPartition>): TopicPartition[] {
   const all = [...places.values()];
   const [first] = all;
   if (first !== undefined && places.delete(keyOf(first))) places.set(keyOf(first), first);

@@ -17,7 +17,7 @@ import {
   TRANSACTIONAL_ID_CHARS_MAX,
   TRANSACTIONS_PER_COORDINATOR_MAX,
 } from '../../model/limits.ts';
-import type { PackedPlace, TransactionRecord } from './record.ts';
+import type { PackedPartition, TransactionRecord } from './record.ts';
 import { EPOCH_LAST, NONE, participantBytes, type Transaction } from './transaction.ts';
 import { bytesOf, type Transactions } from './transactions.ts';
 
@@ -171,7 +171,7 @@ export function fence(txn: Transaction, at: number, lastEpoch = txn.epoch): Tran
 
 export interface Join extends Writer {
   readonly transaction: string;
-  readonly places: readonly PackedPlace[];
+  readonly places: readonly PackedPartition[];
   readonly groups: readonly string[];
   /** Only check that the partitions and groups are already in the transaction. */
   readonly verify: boolean;

@@ -4,7 +4,7 @@
  */
 
 /** A partition's internal id, its topic id and its index in the topic. */
-export type PackedPlace = readonly [partition: number, topic: number, index: number];
+export type PackedPartition = readonly [partition: number, topic: number, index: number];
 
 /** `at` is the decision time in Unix ms. An absent producer id or epoch is -1. */
 export type TransactionRecord = { readonly transaction: string; readonly at: number } & (
@@ -18,7 +18,7 @@ export type TransactionRecord = { readonly transaction: string; readonly at: num
       readonly timeoutMs: number;
     }
   /** Adds partitions and groups, starting a transaction if none is open. */
-  | { readonly type: 'joined'; readonly places: readonly PackedPlace[]; readonly groups: readonly string[] }
+  | { readonly type: 'joined'; readonly places: readonly PackedPartition[]; readonly groups: readonly string[] }
   | {
       /** The final decision to commit or abort (Kafka's PrepareCommit and PrepareAbort). Markers follow. */
       readonly type: 'ending';

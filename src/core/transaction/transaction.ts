@@ -1,6 +1,6 @@
 /** The state of one transactional id: its producer and its current transaction. Changes only through `apply`. */
 import { assert, unreachable } from '../../model/assert.ts';
-import type { PackedPlace, TransactionRecord } from './record.ts';
+import type { PackedPartition, TransactionRecord } from './record.ts';
 
 /** In `committing` and `aborting`, the outcome is decided but markers are outstanding. */
 export type TransactionState = 'empty' | 'ongoing' | 'committing' | 'aborting' | 'committed' | 'aborted';
@@ -11,7 +11,7 @@ export const NONE = -1;
 export const EPOCH_LAST = 32_766;
 
 /** Shared by all idle transactional ids to save memory. Never modified. */
-const NO_PLACES = new Map<number, PackedPlace>();
+const NO_PARTITIONS = new Map<number, PackedPartition>();
 const NO_GROUPS = new Set<string>();
 
 /** Heap of an open transaction, and of one of its partitions or groups with the marker that ends it. */
@@ -35,14 +35,14 @@ export class Transaction {
   /** Time of the latest record, in Unix ms. */
   usedAt = NONE;
   #next = NONE;
-  #places = NO_PLACES;
+  #places = NO_PARTITIONS;
   #groups = NO_GROUPS;
 
   constructor(id: string) {
     this.id = id;
   }
 
-  get places(): ReadonlyMap<number, PackedPlace> {
+  get places(): ReadonlyMap<number, PackedPartition> {
     return this.#places;
   }
 
@@ -81,7 +81,7 @@ export class Transaction {
         assert(!this.ending, `transaction ${this.id} is being ended`);
         if (this.state !== 'ongoing') this.startedAt = record.at;
         this.state = 'ongoing';
-        if (this.#places === NO_PLACES && record.places.length > 0) this.#places = new Map();
+        if (this.#places === NO_PARTITIONS && record.places.length > 0) this.#places = new Map();
         for (const place of record.places) this.#places.set(place[0], place);
         if (this.#groups === NO_GROUPS && record.groups.length > 0) this.#groups = new Set();
         for (const group of record.groups) this.#groups.add(group);
@@ -108,7 +108,7 @@ export class Transaction {
     assert(this.ending, `transaction ${this.id} was not being ended`);
     this.state = this.commit ? 'committed' : 'aborted';
     this.startedAt = NONE;
-    this.#places = NO_PLACES;
+    this.#places = NO_PARTITIONS;
     this.#groups = NO_GROUPS;
     if (this.#next === NONE) return;
     this.lastProducer = this.producer;

@@ -32,6 +32,7 @@ export const partitionFields: ShapesOf<TopicIdPartition> = {
   partition: integer<PartitionIndex>(0, PARTITIONS_PER_TOPIC_MAX - 1),
 };
 export const place = struct<TopicIdPartition>(partitionFields);
+/** Topic partitions. Requests and stored records call such a list `places`, and must keep that name. */
 export const places = list(place, PARTITIONS_PER_REQUEST_MAX);
 
 /** A per-partition error. */

@@ -77,7 +77,7 @@ const PROTOCOL_BYTES = 400;
 export const PENDING_MEMBER_BYTES = 256;
 
 /** Estimated memory of a decoded partition list. */
-const placesBytes = (places: readonly NamedPartitions[] | null): number =>
+const partitionsBytes = (places: readonly NamedPartitions[] | null): number =>
   (places ?? []).reduce((sum, { partitions }) => sum + TOPIC_OVERHEAD_BYTES + 8 * partitions.length, 0);
 
 export const bytesOf = ({
@@ -87,8 +87,8 @@ export const bytesOf = ({
 }: Pick<ClassicMember, 'protocols'> & MemberAssignment): number =>
   protocols.reduce(
     (sum, { metadata, topics, owned }) =>
-      sum + metadata.length + topics.length * TOPIC_OVERHEAD_BYTES + placesBytes(owned),
-    assignment.length + placesBytes(places) + MEMBER_OVERHEAD_BYTES,
+      sum + metadata.length + topics.length * TOPIC_OVERHEAD_BYTES + partitionsBytes(owned),
+    assignment.length + partitionsBytes(places) + MEMBER_OVERHEAD_BYTES,
   );
 
 const nameBytes = (names: readonly string[]): number => names.reduce((sum, { length }) => sum + 2 * length, 0);

@@ -13,7 +13,7 @@ import { type PartitionKey, packPartitions, topicOf } from '../partition-sets.ts
 import { hasResults, isWanted } from './component-offsets.ts';
 
 /** Maximum number of partitions in one `dropped` record. */
-const PLACES_MAX = 5_000;
+const PARTITIONS_PER_RECORD_MAX = 5_000;
 
 /**
  * @param at Unix time in ms.
@@ -43,8 +43,12 @@ export function* expire(
         (vacant || isUnread(groups, topics, group, key))
       )
         old.push(key);
-  for (let from = 0; from < old.length; from += PLACES_MAX)
-    yield { group: group.name, type: 'dropped', places: packPartitions(old.slice(from, from + PLACES_MAX)) };
+  for (let from = 0; from < old.length; from += PARTITIONS_PER_RECORD_MAX)
+    yield {
+      group: group.name,
+      type: 'dropped',
+      places: packPartitions(old.slice(from, from + PARTITIONS_PER_RECORD_MAX)),
+    };
   if (wasEmpty && groups.forgettable(group.name)) yield { group: group.name, type: 'deleted' };
   return null;
 }

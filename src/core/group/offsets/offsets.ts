@@ -14,7 +14,7 @@ import { type PartitionKey, partitionKey, partitionOf, topicOf } from '../partit
 import { type CommittedEntry, type GroupRecord, splitRecord } from '../record.ts';
 import { offsetBytes, type PendingOffsets } from './pending.ts';
 
-interface Place {
+interface TopicPartition {
   readonly topic: TopicId;
   readonly partition: PartitionIndex;
 }
@@ -23,12 +23,12 @@ export interface Commit {
   /** Empty, with epoch -1, for a consumer that is not a group member. */
   readonly member: string;
   readonly epoch: number;
-  readonly offsets: readonly (Place & { readonly offset: Offset; readonly metadata?: string })[];
+  readonly offsets: readonly (TopicPartition & { readonly offset: Offset; readonly metadata?: string })[];
 }
 export interface CommitDecision {
   /** Null when nothing changes. */
   readonly record: GroupRecord | null;
-  readonly parts: readonly (Place & { readonly fault?: Fault })[];
+  readonly parts: readonly (TopicPartition & { readonly fault?: Fault })[];
 }
 
 /** Null if there are no offsets. */
