@@ -23,17 +23,17 @@ export interface GroupReset {
   decide(group: Group, responses: QueryResponses, at: number, metadata?: string): ResetDecision;
 }
 
-export function planReset(places: readonly TopicPartition[], topics: GroupTopics): GroupReset {
+export function planReset(topicPartitions: readonly TopicPartition[], topics: GroupTopics): GroupReset {
   const queries: PartitionQuery[] = [];
   // Resolve partition ids now, because topics may change before the responses arrive.
-  const targets = places.map(({ topic, partition, to }) => {
+  const targets = topicPartitions.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
     if (partitionId === undefined) return unknownPartition(topic, topics);
     return ok(queries.push({ partition: partitionId, ask: questionFor(to) }) - 1);
   });
   const decide = (group: Group, responses: QueryResponses, at: number, metadata = ''): ResetDecision => {
     const offsets: CommittedEntry[] = [];
-    const parts = places.map(({ topic, partition, to }, index) => {
+    const parts = topicPartitions.map(({ topic, partition, to }, index) => {
       const incoming = targets[index];
       const target = incoming?.ok === true ? offsetOf(to, responses[incoming.value] ?? null) : incoming;
       if (target?.ok !== true)

@@ -82,15 +82,15 @@ type Part<Fields> = TopicIdPartition & (Fields | { readonly fault: Fault });
  */
 function askEach<P extends TopicIdPartition, A extends Success, Fields extends object>(
   context: RequestContext,
-  places: readonly P[],
-  make: (place: P) => Unnumbered<PartitionRequest>,
+  topicPartitions: readonly P[],
+  make: (topicPartition: P) => Unnumbered<PartitionRequest>,
   extract: (response: A) => Fields,
   then: (parts: readonly Part<Fields>[]) => void,
   target: 'leader' | 'readable' | 'replica' = 'leader',
 ): void {
-  const settle = gather<Part<Fields>>(places.length, then);
-  places.forEach((place, index) => {
-    const { topic, partition } = place;
+  const settle = gather<Part<Fields>>(topicPartitions.length, then);
+  topicPartitions.forEach((topicPartition, index) => {
+    const { topic, partition } = topicPartition;
     const send = (where: Result<PartitionId>): void => {
       if (!where.ok) {
         settle(index, { topic, partition, fault: where.fault });
@@ -103,8 +103,8 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
         return;
       }
       context.actor.ask<PartitionRequest, A>(
-        isLocal ? partitionAddress(context.node, where.value) : leaderOfReadable(context, place, where.value),
-        make(place),
+        isLocal ? partitionAddress(context.node, where.value) : leaderOfReadable(context, topicPartition, where.value),
+        make(topicPartition),
         (response) => {
           if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
           else settle(index, { topic, partition, ...extract(response) });
@@ -112,8 +112,8 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
         context.monotonic() + RESPONSE_MS_MAX,
       );
     };
-    if (target === 'readable') locateReadable(context, place, send);
-    else context.topics.locate(place, send);
+    if (target === 'readable') locateReadable(context, topicPartition, send);
+    else context.topics.locate(topicPartition, send);
   });
 }
 

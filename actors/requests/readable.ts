@@ -21,12 +21,12 @@ export const offsetsTopic = ({ metadata }: RequestContext): Result<Topic> =>
 /** Only for reads. Other requests must not reach the state log behind a partition of `__consumer_offsets`. */
 export function locateReadable(
   context: RequestContext,
-  place: TopicIdPartition,
+  topicPartition: TopicIdPartition,
   then: (partition: Result<PartitionId>) => void,
 ): void {
-  const topic = place.topic === OFFSETS_TOPIC.id ? offsetsTopic(context) : null;
-  if (topic === null) context.topics.locate(place, then);
-  else then(topic.ok ? partitionAt(topic.value, place) : topic);
+  const topic = topicPartition.topic === OFFSETS_TOPIC.id ? offsetsTopic(context) : null;
+  if (topic === null) context.topics.locate(topicPartition, then);
+  else then(topic.ok ? partitionAt(topic.value, topicPartition) : topic);
 }
 
 export function leaderOfReadable(

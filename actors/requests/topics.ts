@@ -57,8 +57,8 @@ export class Topics {
   }
 
   /** Resolves a topic and partition index to a partition id; calls `then` like {@link Topics.lookUp}. */
-  locate(place: TopicIdPartition, then: (partition: Result<PartitionId>) => void): void {
-    this.lookUp(place.topic, (topic) => then(topic.ok ? partitionAt(topic.value, place) : topic));
+  locate(topicPartition: TopicIdPartition, then: (partition: Result<PartitionId>) => void): void {
+    this.lookUp(topicPartition.topic, (topic) => then(topic.ok ? partitionAt(topic.value, topicPartition) : topic));
   }
 
   #ask(topic: TopicId, then: (topic: Result<Topic>) => void): void {
@@ -124,9 +124,11 @@ export class Topics {
 }
 
 /** Returns the partition id for an index, or UNKNOWN_PARTITION. */
-export function partitionAt(topic: Topic, place: TopicIdPartition): Result<PartitionId> {
-  const id = topic.partitions[place.partition];
-  return id === undefined ? { ok: false, fault: noSuchPartition(topic, place.partition) } : { ok: true, value: id };
+export function partitionAt(topic: Topic, topicPartition: TopicIdPartition): Result<PartitionId> {
+  const id = topic.partitions[topicPartition.partition];
+  return id === undefined
+    ? { ok: false, fault: noSuchPartition(topic, topicPartition.partition) }
+    : { ok: true, value: id };
 }
 
 export const noSuchPartition = ({ name, partitions }: Topic, index: number): Fault =>

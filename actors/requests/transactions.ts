@@ -154,12 +154,12 @@ function joinTransaction(context: RequestContext, request: JoinTransactionReques
 }
 
 function respondToJoin(
-  places: readonly TopicIdPartition[],
+  topicPartitions: readonly TopicIdPartition[],
   found: readonly Result<PartitionId>[],
   faultOf: (partition: PartitionId) => Fault | null,
   done: Done,
 ): void {
-  const parts = places.map(({ topic, partition }, index): JoinTransactionReply['parts'][number] => {
+  const parts = topicPartitions.map(({ topic, partition }, index): JoinTransactionReply['parts'][number] => {
     const where = found[index];
     const wrong = where?.ok === true ? faultOf(where.value) : (where?.fault ?? null);
     return wrong === null ? { topic, partition } : { topic, partition, fault: wrong };

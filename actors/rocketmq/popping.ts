@@ -217,15 +217,15 @@ export class Popper {
     } as const;
     const resumes = ordered !== 'none' && attemptId !== '';
     const owner = resumes ? `${principal.user} ${attemptId}` : session.connection.requestContext.freshId();
-    const places = placesOf(caller, pop);
+    const topicPartitions = placesOf(caller, pop);
     // A repeated attempt starts at the queue that served it, or on another connection at the same queue as before.
     const first = resumes ? (this.#attempts.get(owner) ?? fnv1a(owner)) : state.pops;
     state.pops++;
-    places.push(...places.splice(0, first % places.length));
-    return places.map((place) => ({
+    topicPartitions.push(...topicPartitions.splice(0, first % topicPartitions.length));
+    return topicPartitions.map((topicPartition) => ({
       call: 'acquire',
-      queue: { name: group, ...place } satisfies PartitionQueueRef,
-      declare: { settings, from: state.starts.get(place.partition) ?? 'begin', principal, reorders: true },
+      queue: { name: group, ...topicPartition } satisfies PartitionQueueRef,
+      declare: { settings, from: state.starts.get(topicPartition.partition) ?? 'begin', principal, reorders: true },
       owner,
       messagesMax: Math.min(pop.messagesMax || MESSAGES_DEFAULT, MESSAGES_MAX),
       bytesMax: Math.min(BYTES_MAX, session.quotas?.fetchBytesMax ?? BYTES_MAX),
@@ -248,7 +248,9 @@ function* catchUp(caller: Caller, pop: Pop, state: Consumed): Task {
   const { group, topic } = pop;
   const { session } = caller;
   const places = queuesOf(topic);
-  const found = yield* allSettled(placesOf(caller, pop).map((place) => popQueueAt(caller, group, place)));
+  const found = yield* allSettled(
+    placesOf(caller, pop).map((topicPartition) => popQueueAt(caller, group, topicPartition)),
+  );
   const queues = found.flatMap((one) => (one === null || one instanceof RocketmqError ? [] : one));
   const { parts } = yield* session.call({ call: 'committed', group, places, isRocketmq: true });
   let starts: readonly Position[] = parts.filter(({ offset }) => offset >= 0);

@@ -27,25 +27,28 @@ type Found = { readonly offset: number; readonly timestamp: number };
 /** RocketMQ's default retention. It starts a new group at 0 while the queue's first message is in the page cache. */
 const RECENT_MS = 72 * 3_600_000;
 
-function findAll({ session }: Caller, places: readonly TopicIdPartition[], at: At): Task<Found[]> {
+function findAll({ session }: Caller, topicPartitions: readonly TopicIdPartition[], at: At): Task<Found[]> {
   return acrossLeaders(session, function* () {
-    const { parts } = yield* session.call({ call: 'offsets', parts: places.map((place) => ({ ...place, at })) });
-    return places.map((_, index) => succeeded(parts[index]));
+    const { parts } = yield* session.call({
+      call: 'offsets',
+      parts: topicPartitions.map((topicPartition) => ({ ...topicPartition, at })),
+    });
+    return topicPartitions.map((_, index) => succeeded(parts[index]));
   });
 }
 
-export function* find(caller: Caller, place: TopicIdPartition, at: At): Task<Found> {
-  return (yield* findAll(caller, [place], at))[0] as Found;
+export function* find(caller: Caller, topicPartition: TopicIdPartition, at: At): Task<Found> {
+  return (yield* findAll(caller, [topicPartition], at))[0] as Found;
 }
 
-export function* offsetAt(caller: Caller, place: TopicIdPartition, at: At): Task<number> {
-  return (yield* find(caller, place, at)).offset;
+export function* offsetAt(caller: Caller, topicPartition: TopicIdPartition, at: At): Task<number> {
+  return (yield* find(caller, topicPartition, at)).offset;
 }
 
 /** For each queue, whether it still begins at offset 0 and is empty or recent. */
-export function* areYoung(caller: Caller, places: readonly TopicIdPartition[]): Task<boolean[]> {
-  const begins = yield* findAll(caller, places, 'begin');
-  return (yield* findAll(caller, places, { timestamp: id(0) })).map(
+export function* areYoung(caller: Caller, topicPartitions: readonly TopicIdPartition[]): Task<boolean[]> {
+  const begins = yield* findAll(caller, topicPartitions, 'begin');
+  return (yield* findAll(caller, topicPartitions, { timestamp: id(0) })).map(
     ({ timestamp }, index) => begins[index]?.offset === 0 && (timestamp < 0 || timestamp >= caller.now - RECENT_MS),
   );
 }
@@ -53,12 +56,15 @@ export function* areYoung(caller: Caller, places: readonly TopicIdPartition[]): 
 /** Where a new group starts that asks for the last offset: at 0 in a young queue, and elsewhere at the time it joined. */
 export function* startPositions(
   caller: Caller,
-  places: readonly TopicIdPartition[],
+  topicPartitions: readonly TopicIdPartition[],
   joinedAt: number,
 ): Task<Position[]> {
-  const young = yield* areYoung(caller, places);
-  const later = yield* findAll(caller, places, { timestamp: id(joinedAt) });
-  return places.map((place, index) => ({ ...place, offset: young[index] ? 0 : (later[index] as Found).offset }));
+  const young = yield* areYoung(caller, topicPartitions);
+  const later = yield* findAll(caller, topicPartitions, { timestamp: id(joinedAt) });
+  return topicPartitions.map((topicPartition, index) => ({
+    ...topicPartition,
+    offset: young[index] ? 0 : (later[index] as Found).offset,
+  }));
 }
 
 /** The caller has checked the rights on the topics. */
@@ -111,18 +117,27 @@ export function* popQueueAt(
   throw reply;
 }
 
-/** The group's POP queues among `places`. */
-export function* popQueuesAt(caller: Caller, group: string, places: readonly TopicIdPartition[]): Task<PopQueue[]> {
+/** The group's POP queues among `topicPartitions`. */
+export function* popQueuesAt(
+  caller: Caller,
+  group: string,
+  topicPartitions: readonly TopicIdPartition[],
+): Task<PopQueue[]> {
   const queues = yield* acrossLeaders(caller.session, () =>
-    all(places.map((place) => popQueueAt(caller, group, place))),
+    all(topicPartitions.map((topicPartition) => popQueueAt(caller, group, topicPartition))),
   );
   return queues.filter((queue) => queue !== null);
 }
 
 /** The first unconsumed offset, or -1 if the group has no position in the queue. */
-export function* positionAt(caller: Caller, group: string, place: TopicIdPartition): Task<number> {
-  const [popped] = yield* popQueuesAt(caller, group, [place]);
-  const { parts } = yield* caller.session.call({ call: 'committed', group, places: [place], isRocketmq: true });
+export function* positionAt(caller: Caller, group: string, topicPartition: TopicIdPartition): Task<number> {
+  const [popped] = yield* popQueuesAt(caller, group, [topicPartition]);
+  const { parts } = yield* caller.session.call({
+    call: 'committed',
+    group,
+    places: [topicPartition],
+    isRocketmq: true,
+  });
   return Math.max(parts[0]?.offset ?? -1, popped?.start ?? -1);
 }
 

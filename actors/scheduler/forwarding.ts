@@ -117,17 +117,17 @@ export class Forwarder {
       request.times.push(deliverAt);
     }
     for (const { partition, first, builder, times } of requests) {
-      const place = { topic: successor.id, partition };
+      const topicPartition = { topic: successor.id, partition };
       const token = `undo/${target.id.topic}/${target.id.partition}/${first}/${times.length}`;
       const ask = {
         call: 'schedule',
-        ...place,
+        ...topicPartition,
         times,
         token,
         delegation: senderOf(first),
         delayMsAllowed: HELD,
       } as const;
-      if (!(yield* this.#ask(schedulerOf(place), { ...ask, batch: builder.finish(crc32c) }))) return false;
+      if (!(yield* this.#ask(schedulerOf(topicPartition), { ...ask, batch: builder.finish(crc32c) }))) return false;
     }
     if (moving.length > 0) log.propose({ ...target.id, type: 'moveFinished' });
     else

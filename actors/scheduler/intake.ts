@@ -16,18 +16,20 @@ export function enterMessages(
   messages: readonly Omit<DueEntry, 'id'>[],
   isDate = false,
 ): number {
-  const place = { topic, partition };
-  const firstId = schedule.target(place)?.nextId ?? (schedulerOf(place) === services.partition ? 0 : FIRST_GUEST_ID);
+  const topicPartition = { topic, partition };
+  const firstId =
+    schedule.target(topicPartition)?.nextId ??
+    (schedulerOf(topicPartition) === services.partition ? 0 : FIRST_GUEST_ID);
   if (messages.length === 0) return firstId;
   services.log.propose({
-    ...place,
+    ...topicPartition,
     type: 'scheduled',
     ...storedEntries(messages.map((message, index) => ({ ...message, id: firstId + index }))),
     ...(delegation && { delegation }),
     ...(isDate && { isDate }),
   });
   services.context.count('scheduled_accepted', messages.length);
-  const target = schedule.target(place);
+  const target = schedule.target(topicPartition);
   assert(target?.nextId === firstId + messages.length, 'the id of a scheduled message must not be used again');
   dispatcher.wake(target);
   return firstId;

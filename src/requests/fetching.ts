@@ -59,10 +59,10 @@ export class FetchPartition implements TopicIdPartition {
   /** The latest read or watch went to this node's follower. Also managed by the caller. */
   atFollower = false;
 
-  constructor(place: PartitionInEpoch, next: Offset, bytesMax: number) {
-    this.topic = place.topic;
-    this.partition = place.partition;
-    this.leaderEpoch = place.leaderEpoch;
+  constructor(topicPartition: PartitionInEpoch, next: Offset, bytesMax: number) {
+    this.topic = topicPartition.topic;
+    this.partition = topicPartition.partition;
+    this.leaderEpoch = topicPartition.leaderEpoch;
     this.next = next;
     this.bytesMax = bytesMax;
   }
@@ -337,7 +337,7 @@ export class FetchSession<Hold> {
   }
 
   #start(token: number, request: FetchRequest): void {
-    for (const place of request.drop) this.#drop(keyOf(place));
+    for (const topicPartition of request.drop) this.#drop(keyOf(topicPartition));
     this.#setIsolation(request.uncommitted ?? false);
     for (const added of request.add) this.#add(added);
     if (this.#exhausted.size > 0) {
@@ -521,6 +521,6 @@ function failedPart({ topic, partition, begin, end, stable }: FetchPartition, fa
   return { topic, partition, fault, begin, end, stable, bytes: NO_BYTES };
 }
 
-function keyOf(place: TopicIdPartition): string {
-  return `${place.topic}/${place.partition}`;
+function keyOf(topicPartition: TopicIdPartition): string {
+  return `${topicPartition.topic}/${topicPartition.partition}`;
 }

@@ -14,13 +14,18 @@ const BYTES_MIN = 2 * KIB;
  * True if the source has the anchor, and only batches without records from there up to `end`. False proves nothing: the
  * caller then fetches the batch, which also works with Kafka, earlier releases and compacted batches.
  */
-export function* hasAnchor(source: Source, place: SourcePartition, anchor: Anchor, end: number): Task<boolean> {
+export function* hasAnchor(
+  source: Source,
+  topicPartition: SourcePartition,
+  anchor: Anchor,
+  end: number,
+): Task<boolean> {
   if (anchor.bytes < BYTES_MIN) return false;
   let offset = anchor.base;
   while (offset < end) {
-    const found = yield* attempt(batchSummary(source, place, offset));
+    const found = yield* attempt(batchSummary(source, topicPartition, offset));
     if (found === null || found instanceof MirrorError) return false;
-    if (kafkaIdOf(source.cluster ?? '', found.topic) !== place.topicId || found.base !== offset) return false;
+    if (kafkaIdOf(source.cluster ?? '', found.topic) !== topicPartition.topicId || found.base !== offset) return false;
     const isExpected =
       offset === anchor.base ? found.crc === anchor.crc && found.next === anchor.next : found.count === 0;
     if (!isExpected) return false;

@@ -56,10 +56,10 @@ export class Goals {
       if (origin?.isInMemory) continue;
       const ends = new Map<PartitionId, number>();
       for (const [index, log] of partitions.entries()) {
-        const [{ isFresh, end, sourceEnd }, place] = [lags.of(log), found.partitions[index]];
+        const [{ isFresh, end, sourceEnd }, topicPartition] = [lags.of(log), found.partitions[index]];
         if (!isFresh || end === null || sourceEnd === null) ends.set(log, UNKNOWN);
         else if (end < sourceEnd) ends.set(log, sourceEnd);
-        if (place !== undefined && Number.isFinite(ends.get(log))) this.#idle.set(log, place);
+        if (topicPartition !== undefined && Number.isFinite(ends.get(log))) this.#idle.set(log, topicPartition);
       }
       if (ends.size > 0) this.#ends.set(name, ends);
     }
@@ -126,16 +126,16 @@ export class Goals {
    */
   *#excuseOpenTransactions(source: Source): Task {
     const producers = yield* ongoingProducers(source);
-    for (const [log, place] of producers.size > 0 ? [...this.#idle].slice(0, PROBES_MAX) : []) {
+    for (const [log, topicPartition] of producers.size > 0 ? [...this.#idle].slice(0, PROBES_MAX) : []) {
       const offset = this.#lags.of(log).end ?? 0;
-      const [part] = yield* source.fetch(place.leader, [{ ...place, offset }], UNCOMMITTED);
+      const [part] = yield* source.fetch(topicPartition.leader, [{ ...topicPartition, offset }], UNCOMMITTED);
       let next = offset;
       for (const batch of part?.end === offset ? batchesIn(part.bytes) : []) {
         const isOpen = isTransactional(batch) && !isControl(batch) && producers.has(readProducerId(batch));
         if (!isOpen) break;
         next = readNextOffset(batch);
       }
-      if (next > offset && next === part?.highWatermark) this.#reach(place.topic, log);
+      if (next > offset && next === part?.highWatermark) this.#reach(topicPartition.topic, log);
     }
   }
 }

@@ -185,9 +185,9 @@ export class Timeline {
 
   /** A last batch is fetched only if the source does not find its timestamp, so a check transfers almost nothing. */
   *#ofPartitions(source: Source, witnesses: readonly Witness[]): Task<Evidence[]> {
-    const places = witnesses.map(({ place }) => place);
-    const ends = yield* source.offsets(places, 'end');
-    const found = yield* source.find(places, (index) => Math.max(0, witnesses[index]?.timestamp ?? 0));
+    const topicPartitions = witnesses.map(({ place }) => place);
+    const ends = yield* source.offsets(topicPartitions, 'end');
+    const found = yield* source.find(topicPartitions, (index) => Math.max(0, witnesses[index]?.timestamp ?? 0));
     const timeline = this;
     let proof: Evidence | undefined;
     const evidence = yield* this.#host.map([...witnesses.entries()], function* ([index, witness]): Task<Evidence[]> {

@@ -130,14 +130,14 @@ export class Copier {
     this.#isFindingLeaders = false;
     for (const copy of copies) {
       const found = topics instanceof MirrorError ? undefined : topics.get(copy.topic.name);
-      const place = found?.partitions.find(({ partition }) => partition === copy.index);
+      const topicPartition = found?.partitions.find(({ partition }) => partition === copy.index);
       if (topics instanceof MirrorError) copy.fail('source', topics.message);
-      else if (found === undefined || place === undefined)
+      else if (found === undefined || topicPartition === undefined)
         copy.fail('source', `the source does not have the partition${found?.error ? ` (${found.error})` : ''}`);
       else if (!isSameTopic(found.id, copy.topic.mirror?.sourceTopic ?? ''))
         copy.fail('source', 'the source has another topic of this name');
-      else if (place.leader < 0) copy.fail('source', 'the partition has no leader at the source');
-      else copy.place = place;
+      else if (topicPartition.leader < 0) copy.fail('source', 'the partition has no leader at the source');
+      else copy.place = topicPartition;
     }
   }
 

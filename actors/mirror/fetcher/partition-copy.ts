@@ -117,11 +117,11 @@ export class PartitionCopy {
   }
 
   *checkAnchor(source: Source): Task {
-    const [local, place] = [this.#local, this.place];
+    const [local, topicPartition] = [this.#local, this.place];
     this.#isAsked = true;
-    if (!local?.anchor || place === null) return;
-    const isFound = yield* hasAnchor(source, place, local.anchor, local.end);
-    if (isFound && this.#local === local && this.place === place) this.#isChecked = true;
+    if (!local?.anchor || topicPartition === null) return;
+    const isFound = yield* hasAnchor(source, topicPartition, local.anchor, local.end);
+    if (isFound && this.#local === local && this.place === topicPartition) this.#isChecked = true;
   }
 
   /**
@@ -198,10 +198,10 @@ export class PartitionCopy {
   }
 
   *#outOfRange(source: Source): Task {
-    const [local, place, asked] = [this.#local, this.place, this.fetchOffset];
-    if (local === null || place === null) return;
-    const [begin = ''] = yield* source.offsets([place], 'begin');
-    const [end = ''] = yield* source.offsets([place], 'end');
+    const [local, topicPartition, asked] = [this.#local, this.place, this.fetchOffset];
+    if (local === null || topicPartition === null) return;
+    const [begin = ''] = yield* source.offsets([topicPartition], 'begin');
+    const [end = ''] = yield* source.offsets([topicPartition], 'end');
     if (typeof begin === 'string' || typeof end === 'string')
       return this.fail('source', `cannot read the source's offsets: ${typeof begin === 'string' ? begin : end}`);
     if (end < local.end)

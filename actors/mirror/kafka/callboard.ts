@@ -97,11 +97,15 @@ export function* sourceBatches(source: Source, log: number, offset: number): Tas
 }
 
 /** Asks on the connection that a fetch would use. Null if the source cannot show it. An earlier release refuses the action. */
-export function* batchSummary(source: Source, place: SourcePartition, offset: number): Task<BatchSummary | null> {
+export function* batchSummary(
+  source: Source,
+  topicPartition: SourcePartition,
+  offset: number,
+): Task<BatchSummary | null> {
   const body = yield* ask(
     source,
-    { action: 'batch', names: [place.topic], log: place.partition, offset },
-    place.leader,
+    { action: 'batch', names: [topicPartition.topic], log: topicPartition.partition, offset },
+    topicPartition.leader,
   );
   const isSound = ({ topic, base, next, count }: BatchSummary): boolean =>
     [topic, base, next - base - 1, count].every(isCount);

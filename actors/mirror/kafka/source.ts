@@ -216,15 +216,18 @@ export class Source {
   }
 
   /** The log start offset or high watermark of each partition, or the reason why it is unknown. */
-  *offsets(places: readonly SourcePartition[], at: keyof typeof TIMESTAMPS): Task<(number | string)[]> {
-    const found = yield* this.find(places, () => TIMESTAMPS[at]);
+  *offsets(topicPartitions: readonly SourcePartition[], at: keyof typeof TIMESTAMPS): Task<(number | string)[]> {
+    const found = yield* this.find(topicPartitions, () => TIMESTAMPS[at]);
     return found.map((one) => (typeof one === 'string' ? one : one.offset));
   }
 
   /** The first record of each partition that is not older than a timestamp, or the reason why there is none. */
-  *find(places: readonly SourcePartition[], timestampOf: (index: number) => number): Task<(Found | string)[]> {
+  *find(topicPartitions: readonly SourcePartition[], timestampOf: (index: number) => number): Task<(Found | string)[]> {
     const found = new Map<string, Found | string>();
-    const asked = places.map((place, index) => ({ ...place, timestamp: timestampOf(index) }));
+    const asked = topicPartitions.map((topicPartition, index) => ({
+      ...topicPartition,
+      timestamp: timestampOf(index),
+    }));
     const keyOf = (topic: string, partition: number): string => `${topic} ${partition}`;
     const source = this;
     function* askLeader(leader: number, led: typeof asked): Task {
@@ -247,7 +250,7 @@ export class Source {
       if (failure instanceof MirrorError)
         for (const { topic, partition } of led) found.set(keyOf(topic, partition), failure.message);
     });
-    return places.map(({ topic, partition }) => found.get(keyOf(topic, partition)) ?? 'no response');
+    return topicPartitions.map(({ topic, partition }) => found.get(keyOf(topic, partition)) ?? 'no response');
   }
 
   /** Reads up to the last stable offset. The broker serves the partitions in the given order. */

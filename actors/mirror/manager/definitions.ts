@@ -161,10 +161,12 @@ function* checkTopics(
   // Listing a topic takes a lesser right than reading it.
   const names = [...follows, ...reversals.map(({ step }) => step)].map(({ name }) => name);
   yield* host.map(names, function* (name) {
-    const place = described.get(name)?.partitions[0];
-    if (place === undefined) return;
+    const topicPartition = described.get(name)?.partitions[0];
+    if (topicPartition === undefined) return;
     const limits = { waitMs: 0, bytesMax: 1, partitionBytesMax: 1 };
-    const parts = yield* attempt(source.fetch(place.leader, [{ ...place, offset: Number.MAX_SAFE_INTEGER }], limits));
+    const parts = yield* attempt(
+      source.fetch(topicPartition.leader, [{ ...topicPartition, offset: Number.MAX_SAFE_INTEGER }], limits),
+    );
     const error = parts instanceof MirrorError ? null : parts[0]?.error;
     if (error?.includes('AUTHORIZATION'))
       throw sourceError(`the login may not read topic ${name} at the source (${error})`);

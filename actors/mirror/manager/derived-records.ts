@@ -80,10 +80,10 @@ export class DerivedRecords {
   *findTwins({ partitions }: SourceTopic, tails: readonly { readonly from: number }[]): Task {
     this.#hashes = this.#hashes.subarray(0, this.#count).sort();
     this.#twins = new Uint32Array(this.#count);
-    for (const place of this.#count > 0 ? partitions : []) {
-      const log = new SourceLog(this.#inspection, place);
+    for (const topicPartition of this.#count > 0 ? partitions : []) {
+      const log = new SourceLog(this.#inspection, topicPartition);
       let end = Number.POSITIVE_INFINITY;
-      for (let offset = tails[place.partition]?.from ?? 0; offset < end; ) {
+      for (let offset = tails[topicPartition.partition]?.from ?? 0; offset < end; ) {
         const read = yield* log.read(offset);
         for (const batch of batchesIn(read.bytes))
           for (const record of recordsIn(batch)) {

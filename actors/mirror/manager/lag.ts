@@ -76,12 +76,12 @@ export class Lags {
     const startedAt = host.context.monotonic();
     const partitions = topics.flatMap((topic) => {
       const found = described?.get(topic.name);
-      const places = found && isSameTopic(found.id, topic.mirror?.sourceTopic ?? '') ? found.partitions : [];
+      const topicPartitions = found && isSameTopic(found.id, topic.mirror?.sourceTopic ?? '') ? found.partitions : [];
       return topic.partitions.map((log, partition) => ({
         topic: topic.name,
         partition,
         log,
-        place: places[partition],
+        place: topicPartitions[partition],
       }));
     });
     const placed = partitions.flatMap(({ log, place }) => (place === undefined ? [] : { log, place }));

@@ -420,12 +420,12 @@ function* report(
 
 function* sourceEnds(source: Source, topics: readonly Topic[]): Task<SourceEnds> {
   const described = yield* source.topics(topics.map(({ name }) => name));
-  const places = topics.flatMap(({ name, mirror }) => {
+  const topicPartitions = topics.flatMap(({ name, mirror }) => {
     const found = described.get(name);
     return found && isSameTopic(found.id, mirror?.sourceTopic ?? '') ? found.partitions : [];
   });
-  const offsets = yield* source.offsets(places, 'end');
+  const offsets = yield* source.offsets(topicPartitions, 'end');
   const ends = new Map(topics.map(({ name }) => [name, [] as (number | string | undefined)[]]));
-  for (const [index, { topic }] of places.entries()) ends.get(topic)?.push(offsets[index]);
+  for (const [index, { topic }] of topicPartitions.entries()) ends.get(topic)?.push(offsets[index]);
   return ends;
 }

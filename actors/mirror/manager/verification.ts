@@ -41,11 +41,11 @@ export const isRetryable = ({ fault }: MirrorError): boolean => fault.retryable;
 export class SourceLog {
   readonly name = 'the source';
   readonly #inspection: Inspection;
-  #place: SourcePartition;
+  #topicPartition: SourcePartition;
 
-  constructor(inspection: Inspection, place: SourcePartition) {
+  constructor(inspection: Inspection, topicPartition: SourcePartition) {
     this.#inspection = inspection;
-    this.#place = place;
+    this.#topicPartition = topicPartition;
   }
 
   offset(at: 'begin' | 'end'): Task<number> {
@@ -53,7 +53,9 @@ export class SourceLog {
   }
 
   read(offset: number, bytesMax = MIB): Task<LogRead> {
-    this.#inspection.proceed(`comparing ${this.#place.topic}/${this.#place.partition} at offset ${offset}`);
+    this.#inspection.proceed(
+      `comparing ${this.#topicPartition.topic}/${this.#topicPartition.partition} at offset ${offset}`,
+    );
     return this.#retrying(() => this.#read(offset, bytesMax));
   }
 
@@ -70,20 +72,20 @@ export class SourceLog {
   }
 
   *#findLeader(): Task {
-    const { topic, topicId, partition } = this.#place;
+    const { topic, topicId, partition } = this.#topicPartition;
     const found = (yield* this.#inspection.source.topics([topic])).get(topic);
-    if (found?.id === topicId) this.#place = found.partitions[partition] ?? this.#place;
+    if (found?.id === topicId) this.#topicPartition = found.partitions[partition] ?? this.#topicPartition;
   }
 
   *#offset(at: 'begin' | 'end'): Task<number> {
-    const [offset] = yield* this.#inspection.source.offsets([this.#place], at);
+    const [offset] = yield* this.#inspection.source.offsets([this.#topicPartition], at);
     if (typeof offset === 'number') return offset;
-    throw sourceError(`cannot read the offsets of ${this.#place.topic} at the source: ${offset}`);
+    throw sourceError(`cannot read the offsets of ${this.#topicPartition.topic} at the source: ${offset}`);
   }
 
   *#read(from: number, bytesMax: number): Task<LogRead> {
     const { host, source } = this.#inspection;
-    const place = { ...this.#place, offset: from };
+    const place = { ...this.#topicPartition, offset: from };
     const [part] = yield* source.fetch(place.leader, [place], {
       waitMs: FETCH_WAIT_MS,
       bytesMax,
@@ -119,11 +121,11 @@ export function rulesOf(host: MirrorHost, topic: Topic, limit: number): Comparis
 function* comparePartition(
   inspection: Inspection,
   topic: Topic,
-  place: SourcePartition,
+  topicPartition: SourcePartition,
 ): Task<Comparison & { readonly begin: number; readonly end: number; readonly sourceEnd: number }> {
   const { host } = inspection;
-  const log = topic.partitions[place.partition] as PartitionId;
-  const source = new SourceLog(inspection, place);
+  const log = topic.partitions[topicPartition.partition] as PartitionId;
+  const source = new SourceLog(inspection, topicPartition);
   const local = {
     name: 'this cluster',
     read: (offset: number) => retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES), isRetryable),
@@ -147,18 +149,18 @@ export function* verifyTopic(inspection: Inspection, topic: Topic): Task<Verifie
   const verified = { topic: name, records: 0, behind: 0, differences: [] as VerifiedTopic['differences'][number][] };
   yield* inspection.host.map(
     found.partitions,
-    function* (place) {
-      const { partition } = place;
+    function* (topicPartition) {
+      const { partition } = topicPartition;
       if (partition >= topic.partitions.length) {
         verified.differences.push({ partition, offset: 0, message: 'only the source has the partition' });
         return;
       }
-      const { records, difference, begin, end, sourceEnd } = yield* comparePartition(inspection, topic, place);
+      const { records, difference, begin, end, sourceEnd } = yield* comparePartition(inspection, topic, topicPartition);
       verified.records += records;
       verified.behind += Math.max(0, sourceEnd - end);
       // Until its promotion, a copy loses its first records only after the source has, or by compaction.
       const followsStart = end > 0 && mirror?.state !== 'promoted';
-      const sourceBegin = followsStart ? yield* new SourceLog(inspection, place).offset('begin') : begin;
+      const sourceBegin = followsStart ? yield* new SourceLog(inspection, topicPartition).offset('begin') : begin;
       verified.behind += Math.max(0, Math.min(sourceBegin, end) - begin);
       if (sourceBegin < begin && !isCompacted(topic.settings))
         verified.differences.push({

@@ -43,16 +43,16 @@ const ONE_BATCH = 1;
 export function tailsOf(
   inspection: Inspection,
   topic: Topic,
-  { partitions: places }: SourceTopic,
+  { partitions: topicPartitions }: SourceTopic,
   { copiedTo, lastChecksums }: Pick<TopicPlan['reversals'][number], 'copiedTo' | 'lastChecksums'>,
 ): Task<Tail[]> {
   const { host } = inspection;
   function* tailOf([partition, log]: [number, PartitionId]): Task<Tail> {
     const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
-    const place = places[partition];
-    if (place === undefined || begin === end)
+    const topicPartition = topicPartitions[partition];
+    if (topicPartition === undefined || begin === end)
       return { partition, from: begin, to: end, sharedTo: begin, begin, sourceBegin: 0 };
-    const theirs = new SourceLog(inspection, place);
+    const theirs = new SourceLog(inspection, topicPartition);
     const sourceBegin = yield* theirs.offset('begin');
     // A promotion records 0 for a partition that did not respond.
     const copied = copiedTo?.[partition] || undefined;
@@ -64,7 +64,7 @@ export function tailsOf(
     const bounds = { partition, to: end, begin, sourceBegin };
     // The source has later values for the keys that it has compacted. Erased records must not return with the replacement.
     if (wasCopied && isCompacted(topic.settings) && !rules.isErased) return { ...bounds, from: limit, sharedTo: limit };
-    if (anchor !== null && (yield* hasAnchor(inspection.source, place, anchor, limit)))
+    if (anchor !== null && (yield* hasAnchor(inspection.source, topicPartition, anchor, limit)))
       return { ...bounds, from: limit, sharedTo: limit };
     const read = (offset: number) => retrying(host, () => readLocal(host, log, offset, ONE_BATCH), isRetryable);
     const source = { name: theirs.name, read: (offset: number) => theirs.read(offset, ONE_BATCH) };

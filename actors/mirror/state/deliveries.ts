@@ -96,8 +96,8 @@ export class AdoptedDeliveries {
       // biome-ignore lint/correctness/useYield: the visitor has nothing to wait for.
       past.withSchedule(log, function* (schedule) {
         for (const repeat of schedule.repeats.all()) if (repeat.topic === topic) history.repeats.add(repeat.name);
-        for (const { id: place, nextId, epoch, sequence } of schedule.targets())
-          if (place.topic === topic) atCut.set(place.partition, { nextId, epoch, sequence });
+        for (const { id: topicPartition, nextId, epoch, sequence } of schedule.targets())
+          if (topicPartition.topic === topic) atCut.set(topicPartition.partition, { nextId, epoch, sequence });
       }),
     );
     if (failure instanceof MirrorError && failure.fault.retryable) throw failure;

@@ -30,22 +30,22 @@ export function* finishedTokens(
   ids: readonly string[],
 ): Task<Set<string>> {
   const tokens = new Set<string>();
-  for (const place of finishedPlaces(engine, queue, state))
-    for (const token of yield* tokensIn(engine, place, ids)) tokens.add(token);
+  for (const topicPartition of finishedPlaces(engine, queue, state))
+    for (const token of yield* tokensIn(engine, topicPartition, ids)) tokens.add(token);
   return tokens;
 }
 
 function finishedPlaces(engine: Queues, queue: Queue, state: JobOutcome['state']): TopicPartition[] {
   const name = state === 'failed' ? queue.settings.deadLetterTopic : resultsTopicOf(queue.ref.name);
   const topic = engine.client.topics.get(name);
-  const places = topic === undefined ? [] : partitionsOf(topic);
-  return places.filter(({ partition }) => state === 'failed' || partition === RESULT_PARTITIONS[state]);
+  const topicPartitions = topic === undefined ? [] : partitionsOf(topic);
+  return topicPartitions.filter(({ partition }) => state === 'failed' || partition === RESULT_PARTITIONS[state]);
 }
 
-function* tokensIn(engine: Queues, place: TopicPartition, ids: readonly string[]): Task<string[]> {
-  const tokens = (engine.mover.state.targets.get(place.log)?.messages ?? []).map(tokenOf);
+function* tokensIn(engine: Queues, topicPartition: TopicPartition, ids: readonly string[]): Task<string[]> {
+  const tokens = (engine.mover.state.targets.get(topicPartition.log)?.messages ?? []).map(tokenOf);
   for (let done = 0; done < ids.length; ) {
-    const { messages, answered = 0 } = yield* searchTopic(engine, place, {
+    const { messages, answered = 0 } = yield* searchTopic(engine, topicPartition, {
       latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX),
     });
     tokens.push(...messages.map(tokenOf));
@@ -102,7 +102,7 @@ export function* findUnstored(
       }
   let bytes = 0;
   for (const jobId of ids.filter((one) => latest.has(one))) {
-    const [state, place, message] = latest.get(jobId) as [JobOutcome['state'], TopicPartition, MovedMessage];
+    const [state, topicPartition, message] = latest.get(jobId) as [JobOutcome['state'], TopicPartition, MovedMessage];
     found.set(jobId, null);
     if (bytes >= UNSTORED_BYTES_MAX) break;
     bytes += message.size;
@@ -114,7 +114,7 @@ export function* findUnstored(
     const { attempts = 0, history = '', queuedAt: timestamp = message.timestamp, run } = outcome;
     found.set(jobId, {
       ...plainlyHeld(
-        { ...message, ...place, offset: NO_OFFSET, timestamp: id(timestamp), value: source?.value ?? null },
+        { ...message, ...topicPartition, offset: NO_OFFSET, timestamp: id(timestamp), value: source?.value ?? null },
         state,
       ),
       ...{ attempts, history, error: headerText(headers, DEAD_LETTER.error) ?? '', ...(run && { run }) },

@@ -85,7 +85,7 @@ export class JobSearch {
 
   *complete(): Task<Holders> {
     if (this.#unlocated.length > 0 && this.#queue.window.length > 0)
-      yield* all(partitionsOfQueue(this.#engine, this.#queue).map((place) => this.#locate(place)));
+      yield* all(partitionsOfQueue(this.#engine, this.#queue).map((topicPartition) => this.#locate(topicPartition)));
     this.#unlocated = [];
     for (;;) {
       const found = yield* this.#scan.complete();
@@ -100,9 +100,13 @@ export class JobSearch {
     if (this.#hashes.has(hash)) this.#ranges.add(offset);
   };
 
-  *#locate(place: TopicPartition): Task {
+  *#locate(topicPartition: TopicPartition): Task {
     for (let rest = this.#unlocated; rest.length > 0; ) {
-      const { hits, messages, answered = 0 } = yield* searchTopic(this.#engine, place, { latest: rest, hits: true });
+      const {
+        hits,
+        messages,
+        answered = 0,
+      } = yield* searchTopic(this.#engine, topicPartition, { latest: rest, hits: true });
       // A node of 0.3.0 responds with the latest records instead.
       for (const [first = 0, last = first] of hits ?? messages.map(({ offset }) => [offset]))
         this.#ranges.add(first, last);

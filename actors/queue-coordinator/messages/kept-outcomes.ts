@@ -97,11 +97,14 @@ export class KeptOutcomes {
     for (const name of names) {
       const topic = client.topics.get(name);
       if (topic === undefined) return undefined;
-      for (const place of partitionsOf(topic).slice(0, name === names[0] ? RESULT_PARTITIONS.reports : undefined)) {
-        const queue = { name, topic: place.topic, partition: place.partition };
+      for (const topicPartition of partitionsOf(topic).slice(
+        0,
+        name === names[0] ? RESULT_PARTITIONS.reports : undefined,
+      )) {
+        const queue = { name, topic: topicPartition.topic, partition: topicPartition.partition };
         const state = outcomesIn(documents, queue, name)?.state;
         if (state === undefined) return undefined;
-        outcomes.push({ ...place, state, queue });
+        outcomes.push({ ...topicPartition, state, queue });
       }
     }
     return outcomes;

@@ -37,8 +37,10 @@ export interface ScheduledJob {
 }
 
 const schedulersOf = (engine: Queues, queue: Queue): (readonly [PartitionId, TopicPartition])[] =>
-  partitionsOfQueue(engine, queue).flatMap((place) =>
-    [...new Set([schedulerOf(place), homeSchedulerOf(place.topic)])].map((log) => [log, place] as const),
+  partitionsOfQueue(engine, queue).flatMap((topicPartition) =>
+    [...new Set([schedulerOf(topicPartition), homeSchedulerOf(topicPartition.topic)])].map(
+      (log) => [log, topicPartition] as const,
+    ),
   );
 
 function* jobsIn({ handles, batch }: ListScheduledReply, scheduler: PartitionId): Generator<ScheduledJob> {

@@ -124,16 +124,18 @@ const TELLING: ReadonlySet<string> = new Set([JOB.token, JOB.outcome, JOB.ifExis
 /** The latest record with each id in the queue's topics. */
 export function* latestRecords(engine: Queues, queue: Queue, ids: readonly string[]): Task<Map<string, RecordSummary>> {
   const latest = new Map<string, RecordSummary>();
-  function* search(place: TopicPartition): Task {
+  function* search(topicPartition: TopicPartition): Task {
     for (let done = 0; done < ids.length; ) {
-      const reply = yield* searchTopic(engine, place, { latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX) });
+      const reply = yield* searchTopic(engine, topicPartition, {
+        latest: ids.slice(done, done + JOBS_PER_REQUEST_MAX),
+      });
       for (const message of reply.messages) {
         const { offset: logOffset, timestamp } = message;
         const jobId = ownIdOf(message.headers) ?? '';
         const headers = message.headers.flatMap(({ key }) => (TELLING.has(key) ? { key, value: null } : []));
         if (timestamp >= (latest.get(jobId)?.timestamp ?? Number.NEGATIVE_INFINITY))
           latest.set(jobId, {
-            log: place.log,
+            log: topicPartition.log,
             logOffset,
             timestamp,
             token: tokenOf(message),

@@ -46,7 +46,8 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     definitionsVersion: context.metadata.documents.version(QUEUE_DOCUMENTS),
     from: typeof reset === 'number' ? { timestamp: id(Math.max(0, context.now() - reset)) } : reset,
   };
-  const queues = definition.kind === 'indexed' ? [{ name }] : places.map((place) => ({ name, ...place }));
+  const queues =
+    definition.kind === 'indexed' ? [{ name }] : places.map((topicPartition) => ({ name, ...topicPartition }));
   const { names, reportsStarts } = request;
   const limit = reportsStarts && { deliveriesMax: settings.deliveriesMax };
   const respond = (received: ReceivedPart[]): void =>

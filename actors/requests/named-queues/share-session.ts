@@ -25,8 +25,8 @@ export function shareSession(context: RequestContext, { call, ...step }: Request
     if (!stepped.ok) return refuse(done, stepped.fault);
     const outcome = stepped.value;
     const { leaseMs = QUEUE_DEFAULTS.leaseMs } = definitionOf(context.metadata.documents, name).settings;
-    for (const place of ('places' in outcome && outcome.dropped) || [])
-      askQueue(context, { call: 'cancelAcquire', queue: { name, ...place }, owner }, () => {});
+    for (const topicPartition of ('places' in outcome && outcome.dropped) || [])
+      askQueue(context, { call: 'cancelAcquire', queue: { name, ...topicPartition }, owner }, () => {});
     done({ call, leaseMs, outcome }, NO_HOLDS);
   });
 }

@@ -90,8 +90,8 @@ function* read(
         ),
       );
   if (!bodies.ok) return bodies;
-  const place = { log, topic: topic.id, partition: id<never>(index), ticketed: needsTicket(topic, index) };
-  const span = decodeSpan({ ...place, first: from, bytes, aborted }, bodies.value);
+  const topicPartition = { log, topic: topic.id, partition: id<never>(index), ticketed: needsTicket(topic, index) };
+  const span = decodeSpan({ ...topicPartition, first: from, bytes, aborted }, bodies.value);
   if (span.lost) return failed('DATA_DAMAGED', `partition ${index} of ${topic.name} is unreadable at offset ${from}`);
   return ok({ messages: span.messages, next: span.next, stable });
 }

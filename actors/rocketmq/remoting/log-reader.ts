@@ -70,9 +70,9 @@ export class LogReader {
       response.arenaRef?.release();
       return { messages: [], next: response.next, begin, end, memoryBytes: 0 };
     }
-    const place = { log, topic: topic.id, partition: id<PartitionIndex>(queueId), first: offset, aborted };
+    const topicPartition = { log, topic: topic.id, partition: id<PartitionIndex>(queueId), first: offset, aborted };
     const isCompressed = hasCompressedBatch(response.bytes);
-    const read = { ...place, bytes: isCompressed ? copyOf(response.bytes) : response.bytes };
+    const read = { ...topicPartition, bytes: isCompressed ? copyOf(response.bytes) : response.bytes };
     const plain = isCompressed ? undefined : bytesMax === 1 ? decodeExcerpt(read, 1) : this.#decodeShared(read);
     response.arenaRef?.release();
     const span = plain ?? decodeSpan(read, yield* this.#decompress(read.bytes));
@@ -186,13 +186,13 @@ export class LogReader {
   }
 
   *#readWaiting(topic: Topic, queueId: number, wanted: number): Task<StoredMessage | undefined> {
-    const place = queueOf(topic, queueId);
-    const request = { call: 'listScheduled', ...place, id: wanted, countMax: 1 } as const;
+    const topicPartition = queueOf(topic, queueId);
+    const request = { call: 'listScheduled', ...topicPartition, id: wanted, countMax: 1 } as const;
     let page = yield* this.#session.call(request);
     while (page.next !== undefined) page = yield* this.#session.call({ ...request, after: page.next });
     if (page.handles[0]?.id !== wanted) return undefined;
     const log = topic.partitions[queueId] as PartitionId;
-    return decodeSpan({ log, ...place, first: 0, bytes: page.batch, aborted: [] }).messages[0];
+    return decodeSpan({ log, ...topicPartition, first: 0, bytes: page.batch, aborted: [] }).messages[0];
   }
 
   *#decompress(bytes: Uint8Array): Task<BatchBodies> {

@@ -42,31 +42,33 @@ function* namedQueue({ fields, caller }: Exchange, action: 'read' | 'describe'):
 }
 
 export function* queueOffset(exchange: Exchange, at: At): Task<Outgoing> {
-  const [place] = yield* namedQueue(exchange, 'describe');
-  return { fields: { offset: yield* offsetAt(exchange.caller, place, at) } };
+  const [topicPartition] = yield* namedQueue(exchange, 'describe');
+  return { fields: { offset: yield* offsetAt(exchange.caller, topicPartition, at) } };
 }
 
 /** The upper boundary is the last message at or before the time. */
 export function* searchOffset(exchange: Exchange): Task<Outgoing> {
   const { fields, caller } = exchange;
-  const [place] = yield* namedQueue(exchange, 'describe');
+  const [topicPartition] = yield* namedQueue(exchange, 'describe');
   const shift = fields.text('boundaryType', '').toUpperCase() === 'UPPER' ? 1 : 0;
   const timestamp = Math.min(Math.max(0, fields.long('timestamp')) + shift, Number.MAX_SAFE_INTEGER);
-  return { fields: { offset: Math.max(0, (yield* offsetAt(caller, place, { timestamp: id(timestamp) })) - shift) } };
+  return {
+    fields: { offset: Math.max(0, (yield* offsetAt(caller, topicPartition, { timestamp: id(timestamp) })) - shift) },
+  };
 }
 
 export function* earliestStoreTime(exchange: Exchange): Task<Outgoing> {
-  const [place] = yield* namedQueue(exchange, 'describe');
-  return { fields: { timestamp: (yield* find(exchange.caller, place, { timestamp: id(0) })).timestamp } };
+  const [topicPartition] = yield* namedQueue(exchange, 'describe');
+  return { fields: { timestamp: (yield* find(exchange.caller, topicPartition, { timestamp: id(0) })).timestamp } };
 }
 
 /**
  * Where a group that has no offset for a queue starts, or null to leave that to the client. The first member to ask fixes
  * the start of all of the topic's queues, so a queue that later lacks an offset was added, and is read from its beginning.
  */
-function* startOf(caller: Caller, group: string, topic: Topic, place: TopicIdPartition): Task<number | null> {
+function* startOf(caller: Caller, group: string, topic: Topic, topicPartition: TopicIdPartition): Task<number | null> {
   const { session } = caller;
-  if (groupOfRetryTopic(topic.name) !== null) return yield* offsetAt(caller, place, 'begin');
+  if (groupOfRetryTopic(topic.name) !== null) return yield* offsetAt(caller, topicPartition, 'begin');
   const members = (yield* askRegistry(session, { type: 'list', roster: `consumer:${group}` })).filter(
     ({ consumer }) =>
       consumer?.messageModel === 'CLUSTERING' && consumer.subscriptions.some((one) => one.topic === topic.name),
@@ -74,40 +76,41 @@ function* startOf(caller: Caller, group: string, topic: Topic, place: TopicIdPar
   const from = members[0]?.consumer?.consumeFromWhere;
   const places = queuesOf(topic);
   const { parts } = yield* session.call({ call: 'committed', group, places, isRocketmq: true });
-  const committed = parts[place.partition]?.offset ?? -1;
+  const committed = parts[topicPartition.partition]?.offset ?? -1;
   if (committed >= 0) return committed;
   const readsTopic = parts.some(({ offset }) => offset >= 0);
   const fromBeginning =
     from === 'CONSUME_FROM_FIRST_OFFSET' ||
     (readsTopic && from !== 'CONSUME_FROM_TIMESTAMP') ||
     (yield* popQueuesAt(caller, group, places)).length > 0;
-  if (fromBeginning) return yield* offsetAt(caller, place, 'begin');
+  if (fromBeginning) return yield* offsetAt(caller, topicPartition, 'begin');
   if (from === 'CONSUME_FROM_TIMESTAMP' && !readsTopic) return null;
-  if (from === 'CONSUME_FROM_TIMESTAMP' || from === undefined) return (yield* areYoung(caller, [place]))[0] ? 0 : null;
+  if (from === 'CONSUME_FROM_TIMESTAMP' || from === undefined)
+    return (yield* areYoung(caller, [topicPartition]))[0] ? 0 : null;
   const joinedAt = members.reduce((earliest, member) => Math.min(earliest, member.joinedAt ?? earliest), caller.now);
   const starts = yield* startPositions(caller, places, joinedAt);
   const offsets = starts.map((start) => ({ ...start, offset: id<Offset>(start.offset) }));
   // This kind of commit never moves an offset back. If it fails, the next query repeats it.
   if (caller.may('read', 'group', group) && caller.may('read', 'topic', topic.name))
     yield* attempt(session.call({ call: 'commit', group, member: '', epoch: -1, offsets }));
-  return starts[place.partition]?.offset ?? null;
+  return starts[topicPartition.partition]?.offset ?? null;
 }
 
 function* offsetIn(
   { fields, caller }: Exchange,
   group: string,
   topic: Topic,
-  place: TopicIdPartition,
+  topicPartition: TopicIdPartition,
 ): Task<number | null> {
-  const offset = yield* positionAt(caller, group, place);
+  const offset = yield* positionAt(caller, group, topicPartition);
   if (offset >= 0) return offset;
-  return fields.flag('setZeroIfNotFound', true) ? yield* startOf(caller, group, topic, place) : null;
+  return fields.flag('setZeroIfNotFound', true) ? yield* startOf(caller, group, topic, topicPartition) : null;
 }
 
 /** The client applies the offset to whichever topic has the name, so it must ask again if this one is deleted meanwhile. */
 function* consumerOffset(exchange: Exchange, group: string): Task<number | null> {
-  const [place, topic] = yield* namedQueue(exchange, 'describe');
-  const offset = yield* attempt(offsetIn(exchange, group, topic, place));
+  const [topicPartition, topic] = yield* namedQueue(exchange, 'describe');
+  const offset = yield* attempt(offsetIn(exchange, group, topic, topicPartition));
   if (exchange.caller.isDeleted(topic))
     throw new RocketmqError('unavailable', `topic ${topic.name} was deleted during the query`);
   if (offset instanceof RocketmqError) throw offset;
@@ -129,8 +132,8 @@ export function* queryConsumerOffset(exchange: Exchange): Task<Outgoing> {
 /** The Go client also commits -1, for a queue in which it has no position. */
 export function* updateConsumerOffset(exchange: Exchange): Task<Outgoing> {
   const { fields, caller, peer } = exchange;
-  const [place, topic] = yield* namedQueue(exchange, 'read');
-  const position = { ...place, offset: fields.long('commitOffset') };
+  const [topicPartition, topic] = yield* namedQueue(exchange, 'read');
+  const position = { ...topicPartition, offset: fields.long('commitOffset') };
   if (position.offset < 0) return {};
   const group = groupName(fields.text('consumerGroup'));
   caller.require('read', 'group', group);
@@ -142,13 +145,13 @@ export function* updateConsumerOffset(exchange: Exchange): Task<Outgoing> {
 export function* topicStats({ fields, caller }: Exchange): Task<Outgoing> {
   const topic = yield* caller.topic(topicName(fields.text('topic')), 'describe');
   const rows: [object, object][] = [];
-  for (const place of queuesOf(topic))
+  for (const topicPartition of queuesOf(topic))
     rows.push([
-      messageQueue(topic.name, place.partition),
+      messageQueue(topic.name, topicPartition.partition),
       {
-        minOffset: yield* offsetAt(caller, place, 'begin'),
-        maxOffset: yield* offsetAt(caller, place, 'end'),
-        lastUpdateTimestamp: Math.max(0, (yield* find(caller, place, 'newest')).timestamp),
+        minOffset: yield* offsetAt(caller, topicPartition, 'begin'),
+        maxOffset: yield* offsetAt(caller, topicPartition, 'end'),
+        lastUpdateTimestamp: Math.max(0, (yield* find(caller, topicPartition, 'newest')).timestamp),
       },
     ]);
   return { body: offsetTableBody(rows) };
@@ -168,14 +171,14 @@ export function* consumeStats({ fields, caller, peer }: Exchange): Task<Outgoing
     if (!found.ok || !caller.may('describe', 'topic', found.value.name)) continue;
     const topic = found.value;
     topics.push(topic.id);
-    for (const place of queuesOf(topic)) {
-      const position = positions.get(keyOf(place));
-      if (position === undefined && place.partition >= topicConfig(caller, topic).readQueueNums) continue;
-      const offset = position?.offset ?? (yield* offsetAt(caller, place, 'begin'));
-      const last = offset > 0 ? yield* peer.reader.read(topic, place.partition, offset - 1, 1) : null;
-      const brokerOffset = yield* offsetAt(caller, place, 'end');
+    for (const topicPartition of queuesOf(topic)) {
+      const position = positions.get(keyOf(topicPartition));
+      if (position === undefined && topicPartition.partition >= topicConfig(caller, topic).readQueueNums) continue;
+      const offset = position?.offset ?? (yield* offsetAt(caller, topicPartition, 'begin'));
+      const last = offset > 0 ? yield* peer.reader.read(topic, topicPartition.partition, offset - 1, 1) : null;
+      const brokerOffset = yield* offsetAt(caller, topicPartition, 'end');
       rows.push([
-        messageQueue(topic.name, place.partition),
+        messageQueue(topic.name, topicPartition.partition),
         { brokerOffset, consumerOffset: offset, pullOffset: offset, lastTimestamp: last?.messages[0]?.timestamp ?? 0 },
       ]);
     }
@@ -206,13 +209,20 @@ export function* resetOffsets({ fields, caller }: Exchange): Task<Outgoing> {
   const exists = before.size > 0 || (yield* isKnown(caller, group));
   const readsTopic = [...before.values()].some((position) => position.topic === topic.id);
   const after: Position[] = [];
-  for (const place of queueId < 0 ? queuesOf(topic) : [queueOf(topic, queueId)]) {
-    let offset = yield* offsetAt(caller, place, timestamp < 0 || given >= 0 ? 'end' : { timestamp: id(timestamp) });
-    if (given > offset) throw invalid(`offset is ${given}; queue ${place.partition} ends at ${offset}`);
+  for (const topicPartition of queueId < 0 ? queuesOf(topic) : [queueOf(topic, queueId)]) {
+    let offset = yield* offsetAt(
+      caller,
+      topicPartition,
+      timestamp < 0 || given >= 0 ? 'end' : { timestamp: id(timestamp) },
+    );
+    if (given > offset) throw invalid(`offset is ${given}; queue ${topicPartition.partition} ends at ${offset}`);
     if (given >= 0) offset = given;
     else if (!fields.flag('isForce') && readsTopic)
-      offset = Math.min(offset, before.get(keyOf(place))?.offset ?? (yield* offsetAt(caller, place, 'begin')));
-    after.push({ ...place, offset });
+      offset = Math.min(
+        offset,
+        before.get(keyOf(topicPartition))?.offset ?? (yield* offsetAt(caller, topicPartition, 'begin')),
+      );
+    after.push({ ...topicPartition, offset });
   }
   caller.require('read', 'group', group);
   caller.requireTopic('read', topic);

@@ -73,15 +73,15 @@ export function* pull(exchange: Exchange): Task<Outgoing> {
   const group = groupName(fields.text('consumerGroup'));
   const topic = yield* caller.topic(topicName(fields.text('topic')), 'read');
   requireConsumable(caller, group, topic);
-  const place = queueOf(topic, fields.int32('queueId'));
+  const topicPartition = queueOf(topic, fields.int32('queueId'));
   const flags = fields.int32('sysFlag', 0);
-  const consumed = { ...place, offset: flags & PULL_FLAG.commit ? fields.long('commitOffset') : -1 };
+  const consumed = { ...topicPartition, offset: flags & PULL_FLAG.commit ? fields.long('commitOffset') : -1 };
   if (consumed.offset >= 0 && peer.resets.admitsCommit(group, consumed)) run(commit(caller, group, [consumed]));
   if (isPullConsumer(exchange, group, flags)) peer.resets.listen(caller, group);
   peer.popper.pulled(group, topic);
   const waitMs = flags & PULL_FLAG.suspend ? Math.min(fields.long('suspendTimeoutMillis', 0), WAIT_MS_MAX) : 0;
-  const result = yield* poll(exchange, group, topic, place, waitMs);
-  peer.resets.served(group, { ...place, offset: Number(result.fields?.nextBeginOffset) });
+  const result = yield* poll(exchange, group, topic, topicPartition, waitMs);
+  peer.resets.served(group, { ...topicPartition, offset: Number(result.fields?.nextBeginOffset) });
   return result;
 }
 
@@ -89,7 +89,7 @@ function* poll(
   exchange: Exchange,
   group: string,
   topic: Topic,
-  place: TopicIdPartition,
+  topicPartition: TopicIdPartition,
   waitMs: number,
 ): Task<Outgoing> {
   const { fields, caller, peer } = exchange;
@@ -99,12 +99,16 @@ function* poll(
   const first = fields.long('queueOffset');
   for (let offset = first, reads = 1; ; reads++) {
     const mayRead = yield* caller.session.awaitReadAllowed(group, deadline, check);
-    const page = offset < 0 ? null : yield* caller.session.throttled(peer.reader.read(topic, place.partition, offset));
-    const resetTo = yield* peer.resets.redirection(caller, group, { ...place, offset: first });
+    const page =
+      offset < 0 ? null : yield* caller.session.throttled(peer.reader.read(topic, topicPartition.partition, offset));
+    const resetTo = yield* peer.resets.redirection(caller, group, { ...topicPartition, offset: first });
     // Skipped messages count as consumed, so a subscription from before the wait must not apply.
     const filter = yield* filterOf(exchange, group, topic);
     if (page === null || resetTo !== undefined) {
-      const range = { begin: yield* offsetAt(caller, place, 'begin'), end: yield* offsetAt(caller, place, 'end') };
+      const range = {
+        begin: yield* offsetAt(caller, topicPartition, 'begin'),
+        end: yield* offsetAt(caller, topicPartition, 'end'),
+      };
       check();
       return response(STATUS.offsetMoved, Math.max(range.begin, Math.min(resetTo ?? offset, range.end)), range);
     }
@@ -119,7 +123,7 @@ function* poll(
     if (isLate || !scanned || reads >= READS_MAX || !connection.open)
       return response(next > first ? STATUS.noMatch : STATUS.noNewMessage, next, page);
     offset = next;
-    if (atEnd) yield* peer.reader.watch(topic, place.partition, offset, deadline);
+    if (atEnd) yield* peer.reader.watch(topic, topicPartition.partition, offset, deadline);
     check();
   }
 }

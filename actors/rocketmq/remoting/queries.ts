@@ -63,8 +63,13 @@ export function* queryMessages({ fields, caller, peer }: Exchange): Task<Outgoin
     countMax: Math.min(fields.count('maxNum', 0) || MESSAGES_MAX, MESSAGES_MAX),
   } as const;
   let found: PublishedMessage[] = [];
-  for (const place of queuesOf(topic)) {
-    const more = yield* searchBack(caller, { ...query, ...place }, 0, yield* offsetAt(caller, place, 'end'));
+  for (const topicPartition of queuesOf(topic)) {
+    const more = yield* searchBack(
+      caller,
+      { ...query, ...topicPartition },
+      0,
+      yield* offsetAt(caller, topicPartition, 'end'),
+    );
     found = newestOf(
       [...found, ...more].sort((a, b) => a.timestamp - b.timestamp),
       query.countMax,

@@ -97,12 +97,12 @@ export class StateTopic {
 
   /** The latest value of a key, or undefined if it has none. */
   async latest({ index, end }: StatePartition, key: string): Promise<string | undefined> {
-    const place = { topic: this.#described.topic.id, partition: index };
+    const topicPartition = { topic: this.#described.topic.id, partition: index };
     for (let count = SEARCH_OFFSETS; ; count *= SEARCH_FACTOR) {
       let latest: FindMessagesReply['messages'][number] | undefined;
       for (let offset: Offset | undefined = Math.max(0, end - count) as Offset; offset !== undefined; ) {
         const { messages, next }: FindMessagesReply = await this.#connection.call(
-          { call: 'findMessages', ...place, key, offset, countMax: FOUND_PER_REQUEST_MAX },
+          { call: 'findMessages', ...topicPartition, key, offset, countMax: FOUND_PER_REQUEST_MAX },
           this.#options,
         );
         latest = messages.at(-1) ?? latest;

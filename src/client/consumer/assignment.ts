@@ -183,13 +183,13 @@ export class Assignment {
   /** One reconciliation step: revokes partitions first, then adds new ones. */
   async #step(): Promise<void> {
     const target = this.#target ?? [];
-    const wanted = new Map(flatten(target).map((place) => [keyOf(place), place]));
+    const wanted = new Map(flatten(target).map((topicPartition) => [keyOf(topicPartition), topicPartition]));
     const revoked = this.all.filter(({ stream }) => !wanted.has(keyOf(stream)));
     if (revoked.length > 0) {
       await this.#revoke(revoked);
       this.#report(false);
     }
-    const added = [...wanted.values()].filter((place) => !this.#owned.has(keyOf(place)));
+    const added = [...wanted.values()].filter((topicPartition) => !this.#owned.has(keyOf(topicPartition)));
     if (added.length > 0 && this.#target === target && !this.#fenced) await this.#take(added, target);
     if (this.#target !== target || this.#fenced) return;
     this.#target = null;
@@ -209,8 +209,8 @@ export class Assignment {
     for (const owned of ownedPartitions) this.#drop(owned);
   }
 
-  async #take(places: readonly TopicIdPartition[], target: readonly GroupPartitions[]): Promise<void> {
-    const named = await this.#named(places);
+  async #take(topicPartitions: readonly TopicIdPartition[], target: readonly GroupPartitions[]): Promise<void> {
+    const named = await this.#named(topicPartitions);
     const reply = await this.#connection.call(
       { call: 'committed', group: this.#options.group, places: named.map(({ place }) => place) },
       { signal: this.#stop.signal },
@@ -227,18 +227,18 @@ export class Assignment {
     this.#feed.fetcher.add(started.map(({ stream }) => stream));
     // The coordinator sends each assignment only once, so throw to retry. Otherwise these partitions would never be
     // read.
-    if (named.length < places.length)
+    if (named.length < topicPartitions.length)
       throw new CallboardError(
         'UNKNOWN_TOPIC',
-        `topic metadata is missing for ${places.length - named.length} assigned partitions`,
+        `topic metadata is missing for ${topicPartitions.length - named.length} assigned partitions`,
       );
   }
 
   /** Pairs partitions with their topic metadata, omitting topics that are deleted or currently unavailable. */
-  async #named(places: readonly TopicIdPartition[]): Promise<readonly Named[]> {
-    if (places.some(({ topic }) => this.#topics.byId(topic) === undefined))
+  async #named(topicPartitions: readonly TopicIdPartition[]): Promise<readonly Named[]> {
+    if (topicPartitions.some(({ topic }) => this.#topics.byId(topic) === undefined))
       await this.#topics.existing(this.#options.topics, { signal: this.#stop.signal });
-    return places.flatMap((place) => {
+    return topicPartitions.flatMap((place) => {
       const known = this.#topics.byId(place.topic);
       return known === undefined ? [] : [{ place, known }];
     });

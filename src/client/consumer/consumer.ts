@@ -349,8 +349,8 @@ export class Consumer<Extra = unknown> {
       const entry = { holding: this.#sourceOf(what), offset: what.offset + 1, metadata: undefined };
       await this.#commits.commit([entry], options);
     } else {
-      const entries = what.map(({ offset, metadata, ...place }) => ({
-        holding: this.#ownedPartition(place),
+      const entries = what.map(({ offset, metadata, ...topicPartition }) => ({
+        holding: this.#ownedPartition(topicPartition),
         offset,
         metadata,
       }));

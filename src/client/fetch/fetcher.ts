@@ -76,8 +76,8 @@ export class Fetcher {
     return this.#order;
   }
 
-  streamOf(place: TopicIdPartition): PartitionStream | undefined {
-    return this.#streams.get(partitionKey(place));
+  streamOf(topicPartition: TopicIdPartition): PartitionStream | undefined {
+    return this.#streams.get(partitionKey(topicPartition));
   }
 
   add(streams: readonly PartitionStream[]): void {
@@ -310,7 +310,8 @@ const every = (): boolean => true;
 
 type PartitionKey = number;
 /** Packs a topic id and a partition index, which is below 2^14, into one map key. */
-const partitionKey = (place: TopicIdPartition): PartitionKey => place.topic * 16_384 + place.partition;
+const partitionKey = (topicPartition: TopicIdPartition): PartitionKey =>
+  topicPartition.topic * 16_384 + topicPartition.partition;
 
 /** Mirrors the node's fetch session, so that each request lists only the partitions that changed. */
 class FetchSession {
@@ -333,7 +334,7 @@ class FetchSession {
   }
 
   /** Finds the stream for a partition in a fetch response. */
-  streamOf(place: TopicIdPartition): PartitionStream | undefined {
-    return this.#streams.get(partitionKey(place));
+  streamOf(topicPartition: TopicIdPartition): PartitionStream | undefined {
+    return this.#streams.get(partitionKey(topicPartition));
   }
 }

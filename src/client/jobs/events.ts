@@ -130,9 +130,9 @@ export class EventFeed {
     const known = this.#known.get(source);
     if (address === null || known !== undefined) return known ?? null;
     const { connection, topics } = this.#host;
-    const place = { topic: (await topics.resolve(address.topic)).id, partition: address.partition };
+    const topicPartition = { topic: (await topics.resolve(address.topic)).id, partition: address.partition };
     const offset = address.offset as Offset;
-    const [record] = (await connection.call({ call: 'findMessages', ...place, offset, countMax: 1 })).messages;
+    const [record] = (await connection.call({ call: 'findMessages', ...topicPartition, offset, countMax: 1 })).messages;
     const info = record?.offset === offset ? infoOf(address.topic, record, 'waiting') : null;
     const job = info && { id: info.id, name: info.name, data: info.data, key: info.key };
     if (this.#known.set(source, job).size > KNOWN_MAX) this.#known.delete(this.#known.keys().next().value as string);

@@ -33,9 +33,9 @@ export class LeaderConnections {
    * Falls back to the main connection, whose node forwards, while the leader is unknown or cannot be reached.
    * @param rack prefers a follower in this rack, for reading.
    */
-  connectionFor(place: TopicIdPartition, rack?: string): ReconnectingConnection {
+  connectionFor(topicPartition: TopicIdPartition, rack?: string): ReconnectingConnection {
     const { routes } = this.#main.options;
-    const route = routes?.nearest(place, rack);
+    const route = routes?.nearest(topicPartition, rack);
     if (route === undefined || route.node === this.#main.greeting?.node || this.#closed) return this.#main;
     const connection = this.#direct.get(route.node)?.connection ?? this.#open(route);
     // Behind a tunnel or NAT, an advertised address may lead to another cluster.

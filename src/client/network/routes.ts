@@ -30,12 +30,12 @@ export class Routes {
   }
 
   /** An in-sync replica in the rack, and otherwise the leader. */
-  nearest(place: TopicIdPartition, rack: string | undefined): NodeRoute | undefined {
-    const leader = this.leaderOf(place);
+  nearest(topicPartition: TopicIdPartition, rack: string | undefined): NodeRoute | undefined {
+    const leader = this.leaderOf(topicPartition);
     if (rack === undefined || leader?.rack === rack) return leader;
-    const inSync = this.inSync.get(place.topic)?.[place.partition];
+    const inSync = this.inSync.get(topicPartition.topic)?.[topicPartition.partition];
     const near = this.nodes.filter((route) => route.alive && route.rack === rack && inSync?.includes(route.node));
-    return near[place.partition % near.length] ?? leader;
+    return near[topicPartition.partition % near.length] ?? leader;
   }
 
   /** The configured servers followed by the other nodes. */

@@ -41,8 +41,8 @@ export class PartitionLatencies {
   }
 
   /** An overdue batch counts too, because a hung leader never responds. */
-  isSlow(place: TopicIdPartition): boolean {
-    const state = this.#partitions.get(keyOf(place));
+  isSlow(topicPartition: TopicIdPartition): boolean {
+    const state = this.#partitions.get(keyOf(topicPartition));
     if (state === undefined) return false;
     const nowMs = this.#clock.monotonicMs();
     const [oldestMs = nowMs] = state.pending.values();

@@ -77,10 +77,10 @@ export class PartitionSelector {
   }
 
   #prefers(topic: Topic, partition: PartitionIndex): boolean {
-    const place = { topic: topic.id, partition };
+    const topicPartition = { topic: topic.id, partition };
     if (typeof this.#selector === 'object' && 'nearby' in this.#selector)
-      return this.#routes?.leaderOf(place)?.rack === this.#selector.nearby;
-    return this.latencies?.isSlow(place) !== true;
+      return this.#routes?.leaderOf(topicPartition)?.rack === this.#selector.nearby;
+    return this.latencies?.isSlow(topicPartition) !== true;
   }
 }
 

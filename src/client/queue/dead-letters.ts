@@ -350,17 +350,20 @@ export class DeadLetters {
         if (kind === 'unused') await this.#connection.call({ call: 'describeGroup', group: name }, options);
       });
     if (!topic) return [];
-    const places = topic.partitions.map((_, index) => ({ topic: topic.id, partition: index as PartitionIndex }));
+    const topicPartitions = topic.partitions.map((_, index) => ({
+      topic: topic.id,
+      partition: index as PartitionIndex,
+    }));
     const find = (at: 'begin' | 'end') =>
       findOffsets(
         this.#connection,
-        places.map((place) => ({ place, at })),
+        topicPartitions.map((place) => ({ place, at })),
         options,
       );
     // The broker's cache may still have records that retention has deleted.
     const [begins, ends] = await Promise.all([find('begin'), find('end')]);
-    return places.map((place, index) => ({
-      queue: { name: topic.name, ...place },
+    return topicPartitions.map((topicPartition, index) => ({
+      queue: { name: topic.name, ...topicPartition },
       begin: begins[index] ?? 0,
       end: ends[index] ?? 0,
     }));

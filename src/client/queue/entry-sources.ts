@@ -154,14 +154,19 @@ async function delayedSources(view: QueueView): Promise<Source[]> {
 
 export async function readDelayed(
   view: QueueView,
-  place: TopicIdPartition,
+  topicPartition: TopicIdPartition,
   after: DueKey | undefined,
   countMax: number,
 ): Promise<SourcePage> {
-  const { handles, batch } = await view.call({ call: 'listScheduled', ...place, countMax, ...(after && { after }) });
+  const { handles, batch } = await view.call({
+    call: 'listScheduled',
+    ...topicPartition,
+    countMax,
+    ...(after && { after }),
+  });
   const last = handles.at(-1);
   if (last === undefined) return { drafts: [] };
-  const topic = await view.nameOf(place.topic);
+  const topic = await view.nameOf(topicPartition.topic);
   const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   const drafts = handles.flatMap((handle) => {
     records.next();
@@ -170,8 +175,8 @@ export async function readDelayed(
     // A transactional message belongs to its producer until that has decided.
     if (handle.deliverAt === HELD && headerText(headers, JOB.token) === undefined) return [];
     const message = {
-      topic: place.topic,
-      partition: place.partition as PartitionIndex,
+      topic: topicPartition.topic,
+      partition: topicPartition.partition as PartitionIndex,
       offset: NO_OFFSET,
       timestamp: handle.deliverAt,
       key,

@@ -114,11 +114,11 @@ export class HalfMessageProducer {
     const topic = await this.#topics.resolve(message.topic, { ...limits, create: true });
     const count = topic.partitions.length;
     const chosen = message.partition ?? (key === null ? Math.floor(random.next() * count) : partitionOfKey(key, count));
-    const place = { topic: topic.id, partition: checkPartition(chosen, count, topic.name) as PartitionIndex };
+    const topicPartition = { topic: topic.id, partition: checkPartition(chosen, count, topic.name) as PartitionIndex };
     const builder = new BatchBuilder();
     builder.add(clock.now(), key, value, headers);
     const request = {
-      ...place,
+      ...topicPartition,
       ...delay,
       group: this.#options.group,
       batch: builder.finish(crc32c),
@@ -129,10 +129,10 @@ export class HalfMessageProducer {
       throw error;
     });
     const { generation } = this.#connection.cluster;
-    const stored = { ...place, id };
+    const stored = { ...topicPartition, id };
     return {
       topic: topic.name,
-      partition: place.partition,
+      partition: topicPartition.partition,
       id: idOf(stored),
       commit: (options) => this.#resolve(stored, generation, true, options),
       rollback: (options) => this.#resolve(stored, generation, false, options),

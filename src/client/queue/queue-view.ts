@@ -128,12 +128,12 @@ export class QueueView {
     partition: number,
     query: Partial<FindMessagesRequest>,
   ): AsyncGenerator<FindMessagesReply> {
-    const place = { topic: topic.id, partition: partition as PartitionIndex };
+    const topicPartition = { topic: topic.id, partition: partition as PartitionIndex };
     for (let offset: Offset | undefined = query.offset ?? (0 as Offset); offset !== undefined; ) {
       const page: FindMessagesReply = await this.call({
         ...query,
         call: 'findMessages',
-        ...place,
+        ...topicPartition,
         countMax: JOBS_PER_REQUEST_MAX,
         offset,
       });
@@ -151,8 +151,8 @@ export class QueueView {
     const found = new Map<string, PublishedMessage>();
     for (let done = 0; topic !== undefined && partition < topic.partitions.length && done < ids.length; ) {
       const latest = ids.slice(done, done + JOBS_PER_REQUEST_MAX);
-      const place = { topic: topic.id, partition: partition as PartitionIndex };
-      const { messages, answered } = await this.call({ call: 'findMessages', ...place, countMax: 1, latest });
+      const topicPartition = { topic: topic.id, partition: partition as PartitionIndex };
+      const { messages, answered } = await this.call({ call: 'findMessages', ...topicPartition, countMax: 1, latest });
       for (const message of messages) found.set(headerText(message.headers, PROPERTY.messageId) ?? '', message);
       done += answered || latest.length;
     }

@@ -47,7 +47,7 @@ export class QueueSource {
   #definition: QueueDefinition | null = null;
   /** The topics that this consumer has added to the queue. */
   #declared: readonly TopicId[] = [];
-  #places: TopicIdPartition[] = [];
+  #topicPartitions: TopicIdPartition[] = [];
   #refreshAt = -Infinity;
   #refreshedAt = -Infinity;
   #hasAllTopics = false;
@@ -87,7 +87,7 @@ export class QueueSource {
 
   /** Whether its topics have existed, so that a missing one has been deleted and may return. */
   get hasStarted(): boolean {
-    return this.#places.length > 0;
+    return this.#topicPartitions.length > 0;
   }
 
   /** Whether the node knows all that a poll must end for. */
@@ -121,7 +121,7 @@ export class QueueSource {
     if (topics.length === 0) await this.#topics.refresh(names[0] as string);
     if (this.#definition.kind === 'indexed')
       await this.#bindRecreated(topics.filter(({ name }) => names.includes(name)).map(({ id }) => id));
-    this.#places = topics.flatMap(({ id, partitions }) =>
+    this.#topicPartitions = topics.flatMap(({ id, partitions }) =>
       partitions.map((_, index) => ({ topic: id, partition: index as PartitionIndex })),
     );
     this.#refreshAt = now + REFRESH_MS;
@@ -131,8 +131,8 @@ export class QueueSource {
 
   /** Call {@link prepare} first. */
   async receive(messagesMax: number, waitMs: number): Promise<QueueMessage[]> {
-    const first = this.#rotation++ % this.#places.length;
-    const places = [...this.#places.slice(first), ...this.#places.slice(0, first)];
+    const first = this.#rotation++ % this.#topicPartitions.length;
+    const places = [...this.#topicPartitions.slice(first), ...this.#topicPartitions.slice(0, first)];
     const { settler } = this;
     const { clock } = this.#connection.options.world;
     const startedMs = clock.monotonicMs();
@@ -188,7 +188,9 @@ export class QueueSource {
   async release(): Promise<void> {
     const name = this.#name;
     const queues =
-      this.#definition?.kind === 'indexed' ? [{ name }] : this.#places.map((place) => ({ name, ...place }));
+      this.#definition?.kind === 'indexed'
+        ? [{ name }]
+        : this.#topicPartitions.map((topicPartition) => ({ name, ...topicPartition }));
     await Promise.allSettled(
       queues.map((queue) => this.#connection.call({ call: 'releaseLeases', queue, owner: this.#owner })),
     );

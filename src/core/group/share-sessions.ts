@@ -67,7 +67,7 @@ export class ShareSessions {
     if (epoch === CLOSE_SESSION || (epoch !== OPEN_SESSION && add.length === 0)) return null;
     const key = JSON.stringify([group, member]);
     const known = this.#sessions.get(key);
-    const added = add.filter((place) => !known?.places.has(keyOf(place))).length;
+    const added = add.filter((topicPartition) => !known?.places.has(keyOf(topicPartition))).length;
     this.#trimOrphans();
     const bytes = known === undefined ? bytesOf(key, added) : PARTITION_BYTES * added;
     if (!this.charge.mayGrow(bytes)) return this.#budget.refusal('OVERLOADED', 'the share session');
@@ -95,8 +95,8 @@ export class ShareSessions {
     if (epoch !== CLOSE_SESSION && epoch !== session.epoch) return { error: 'wrong epoch', expected: session.epoch };
     session.epoch = (session.epoch % EPOCH_MAX) + 1;
     const { size } = session.places;
-    for (const place of add) session.places.set(keyOf(place), place);
-    for (const place of forget) if (session.places.delete(keyOf(place))) dropped.push(place);
+    for (const topicPartition of add) session.places.set(keyOf(topicPartition), topicPartition);
+    for (const topicPartition of forget) if (session.places.delete(keyOf(topicPartition))) dropped.push(topicPartition);
     this.#note(session.user, PARTITION_BYTES * (session.places.size - size));
     const isTooLarge = session.places.size > PARTITIONS_PER_REQUEST_MAX;
     if (isTooLarge || epoch === CLOSE_SESSION) {

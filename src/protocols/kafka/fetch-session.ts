@@ -135,14 +135,14 @@ export class KafkaFetchSession {
   ): FetchRequest {
     const add: FetchRequest['add'][number][] = [];
     for (const entry of this.#dirty) {
-      const place = entry.inSync ? undefined : entry.place;
-      if (place === undefined) continue;
+      const topicPartition = entry.inSync ? undefined : entry.place;
+      if (topicPartition === undefined) continue;
       const leaderEpoch = namedEpoch(entry.leaderEpoch);
-      add.push({ ...place, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax, leaderEpoch });
+      add.push({ ...topicPartition, offset: id<Offset>(entry.offset), bytesMax: entry.bytesMax, leaderEpoch });
       entry.next = entry.offset;
       entry.followedBytesMax = entry.bytesMax;
       entry.followedEpoch = entry.leaderEpoch;
-      this.#active.set(place.topic, place.partition, entry);
+      this.#active.set(topicPartition.topic, topicPartition.partition, entry);
     }
     this.#dirty.clear();
     for (const entry of this.#refused.splice(0)) this.#dirty.add(entry);
@@ -196,8 +196,8 @@ export class KafkaFetchSession {
     return { call: 'fetch', session, add: [], drop: [], bytesMin: 0, bytesMax: 1, waitMs: 0, close: true };
   }
 
-  at(place: TopicIdPartition): SessionPartition | undefined {
-    return this.#active.get(place.topic, place.partition);
+  at(topicPartition: TopicIdPartition): SessionPartition | undefined {
+    return this.#active.get(topicPartition.topic, topicPartition.partition);
   }
 
   /** Records that the internal session dropped the partition after an error. */

@@ -87,7 +87,7 @@ export function* partitionUser(cluster: SimulatedCluster): Task<DiskUser> {
   const [writer, client] = [cluster.client('full-disk-writer'), cluster.client('full-disk-reader')];
   const { topic } = yield* cluster.call(client, { call: 'createTopic', name: 'filling', partitions: 1, settings: {} });
   yield* cluster.call(client, { call: 'createTopic', name: 'unwanted', partitions: 1, settings: {} });
-  const place = { topic: topic.id, partition: id<PartitionIndex>(0) };
+  const topicPartition = { topic: topic.id, partition: id<PartitionIndex>(0) };
   function* until<R extends Request>(request: R, isDone: (reply: ReplyOf<R['call']>) => boolean): Task {
     while (!isDone(yield* cluster.call(client, request))) yield* cluster.reconnect(client);
   }
@@ -98,21 +98,21 @@ export function* partitionUser(cluster: SimulatedCluster): Task<DiskUser> {
     *write() {
       const builder = new BatchBuilder();
       builder.add(cluster.world.clock.now(), null, 'record');
-      const parts = [{ ...place, batch: builder.finish(crc32c) }];
+      const parts = [{ ...topicPartition, batch: builder.finish(crc32c) }];
       const [reply] = yield* cluster.pipeline(writer, [{ call: 'produce', acks: 'all', timeoutMs: 2_000, parts }]);
       return Boolean(reply && hasNoFault(reply));
     },
     *free(begin) {
       const offset = id<Offset>(BACKLOG);
       begin('fetch');
-      const add = [{ ...place, offset: id<Offset>(0), bytesMax: MIB }];
+      const add = [{ ...topicPartition, offset: id<Offset>(0), bytesMax: MIB }];
       yield* until(
         { call: 'fetch', session: 0, add, drop: [], bytesMin: 1, bytesMax: MIB, waitMs: 500 },
         (reply) => reply.parts.length > 0 && hasNoFault(reply),
       );
       begin('commit');
       yield* until(
-        { call: 'commit', group: 'freeing', member: '', epoch: -1, offsets: [{ ...place, offset }] },
+        { call: 'commit', group: 'freeing', member: '', epoch: -1, offsets: [{ ...topicPartition, offset }] },
         hasNoFault,
       );
       begin('alterTopic');

@@ -97,8 +97,8 @@ function* boundsOf(all: readonly Wanted[], peer: Peer): HandlerSteps<ReadonlyMap
     else parts.set(one, { ...one.place, before: id<Offset>(one.before) });
   }
   if (toEnd.length === 0) return parts;
-  const places = toEnd.flatMap(({ place }) => (place === undefined ? [] : [{ ...place, at: 'end' as const }]));
-  const ends = yield* ask<'offsets'>({ call: 'offsets', parts: places, uncommitted: true });
+  const topicPartitions = toEnd.flatMap(({ place }) => (place === undefined ? [] : [{ ...place, at: 'end' as const }]));
+  const ends = yield* ask<'offsets'>({ call: 'offsets', parts: topicPartitions, uncommitted: true });
   toEnd.forEach((one, index) => {
     const end = ends.ok ? ends.value.parts[index] : undefined;
     if (end === undefined || one.place === undefined) one.errorCode = errors.NOT_LEADER_OR_FOLLOWER;

@@ -171,7 +171,7 @@ function* acknowledge(
     if (failure !== undefined) failAck(result, failure.fault);
   }
   if (request.shareSessionEpoch === CLOSE_SESSION)
-    yield places.map((place) => ({ call: 'releaseLeases', queue: { name, ...place }, owner }));
+    yield places.map((topicPartition) => ({ call: 'releaseLeases', queue: { name, ...topicPartition }, owner }));
 }
 
 /** A batch has one acknowledge type for all its offsets, or one for each. */

@@ -60,8 +60,8 @@ function readParts(cursor: Cursor, raw: Uint8Array): readonly Part[] | undefined
     if (topic < 0 || partition < 0 || partition >= PARTITIONS_PER_TOPIC_MAX) return undefined;
     if (length < 1 || length > Math.min(BATCH_BYTES_MAX, raw.length - at)) return undefined;
     if (parts.some((part) => part.partition === partition && part.topic === topic)) return undefined;
-    const place = { topic: id<TopicId>(topic), partition: id<PartitionIndex>(partition) };
-    parts.push({ ...place, batch: raw.subarray(at, at + length) });
+    const topicPartition = { topic: id<TopicId>(topic), partition: id<PartitionIndex>(partition) };
+    parts.push({ ...topicPartition, batch: raw.subarray(at, at + length) });
     at += length;
   }
   return at === raw.length ? parts : undefined;

@@ -26,11 +26,11 @@ const requestFields = struct<RequestFields>({
 });
 
 /** Repeated partitions are rejected, because a retry could not preserve the order of their batches. */
-function namesTwice(places: readonly TopicIdPartition[]): boolean {
-  if (places.length < 2) return false;
+function namesTwice(topicPartitions: readonly TopicIdPartition[]): boolean {
+  if (topicPartitions.length < 2) return false;
   const seen = new Set<string>();
-  for (const { topic, partition } of places) seen.add(`${topic}/${partition}`);
-  return seen.size < places.length;
+  for (const { topic, partition } of topicPartitions) seen.add(`${topic}/${partition}`);
+  return seen.size < topicPartitions.length;
 }
 
 type Appended = TopicIdPartition & {

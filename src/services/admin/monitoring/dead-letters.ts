@@ -54,12 +54,12 @@ export async function unresolvedIn(broker: Broker, name: string): Promise<number
       continue;
     }
     const key = [topic.id, part.partition, part.begin, part.end, report?.ready].join();
-    const place = { topic: topic.id, partition: part.partition };
+    const topicPartition = { topic: topic.id, partition: part.partition };
     const exact =
       known.get(key) ??
       (report
         ? await waitingIn(broker, report.queue, offsets)
-        : offsets - (await gapsIn(broker, place, part.begin, part.end)).gaps);
+        : offsets - (await gapsIn(broker, topicPartition, part.begin, part.end)).gaps);
     known.set(key, exact);
     count += exact;
   }

@@ -16,12 +16,12 @@ const COUNTS_KEPT = 10_000;
 /** Reads up to 1 MiB. Returns how many offsets from `from` up to `next` have no committed record. */
 export async function gapsIn(
   broker: Broker,
-  place: TopicIdPartition,
+  topicPartition: TopicIdPartition,
   from: Offset,
   end: Offset,
 ): Promise<{ gaps: number; next: Offset }> {
   const request = { call: 'fetch', session: 0, add: [], drop: [], bytesMin: 0, bytesMax: MIB, waitMs: 0 } as const;
-  const add = [{ ...place, offset: from, bytesMax: MIB }];
+  const add = [{ ...topicPartition, offset: from, bytesMax: MIB }];
   const { session, parts } = await broker.call({ ...request, add, bytesMin: 1, waitMs: 500 });
   await broker.call({ ...request, session, close: true });
   const { bytes = new Uint8Array(), aborted = [] } = parts[0] ?? {};

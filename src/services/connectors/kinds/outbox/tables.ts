@@ -162,7 +162,7 @@ export class Tables {
     const kept = [...setAside.keys()];
     const versions = [...removed, ...kept].reduce((sum, { version }) => sum + Number(version), 0);
     let end = 1;
-    const places = batches.map(({ records: { length }, ...batch }) => {
+    const topicPartitions = batches.map(({ records: { length }, ...batch }) => {
       end += length;
       return { ...batch, start: end - length, length };
     });
@@ -185,7 +185,7 @@ export class Tables {
         idsOf(removed),
         idsOf(kept),
         errors,
-        JSON.stringify(places),
+        JSON.stringify(topicPartitions),
         records,
         versions,
       ]);
