@@ -5,7 +5,7 @@
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
-import { ticketOf } from '../../src/core/delivery/order.ts';
+import { topicSequenceOf } from '../../src/core/delivery/order.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
 import { assert } from '../../src/model/assert.ts';
 import { BATCH_HEADER_BYTES, headerOf, SEQUENCE_MAX } from '../../src/model/batch.ts';
@@ -28,8 +28,8 @@ import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
 import type { ProduceReply, RefusedReply } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
+import { SequencerClient } from '../delivery/sequencer-client.ts';
 import type { SharedReads } from '../delivery/shared-reads.ts';
-import { Tickets } from '../delivery/tickets.ts';
 import { type Produce, type Produced, produceAddress } from '../produce/contract.ts';
 import { ProduceSource } from '../produce/source.ts';
 import type { Publication } from './publication.ts';
@@ -61,11 +61,11 @@ export class PartitionProducer {
   readonly #topic: TopicId;
   readonly #log: PartitionId;
   readonly #partition: PartitionIndex;
-  readonly #tickets: Tickets;
+  readonly #sequencer: SequencerClient;
   readonly #queued: Pending[] = [];
   #inFlight: Pending[] = [];
-  /** The ticket of the batch in flight, if its topic is ordered. */
-  #ticket: RecordHeader | null = null;
+  /** The topic sequence number of the batch in flight, if its topic is ordered. */
+  #topicSequence: RecordHeader | null = null;
   #producerId: ProducerId | null = null;
   #epoch = 0;
   #sequence = 0;
@@ -78,7 +78,7 @@ export class PartitionProducer {
     this.#topic = topic;
     this.#log = log;
     this.#partition = partition;
-    this.#tickets = new Tickets(client, log, partition);
+    this.#sequencer = new SequencerClient(client, log, partition);
   }
 
   /** Returns true if this is the first message of the next batch. */
@@ -90,7 +90,7 @@ export class PartitionProducer {
     if (this.#queued.length === 0 || this.#inFlight.length > 0) return;
     const settings = this.#client.topics.ownerOf(this.#log)?.topic.settings ?? TOPIC_DEFAULTS;
     this.#inFlight = this.#queued.splice(0, countFitting(this.#queued, Math.min(BATCH_BYTES, settings.batchBytesMax)));
-    this.#tickets.take((ticket) => this.#build(ticket));
+    this.#sequencer.take((topicSequence) => this.#build(topicSequence));
   }
 
   /** Once a batch is sent it may be in the log, so this is the last moment to refuse a message for its rights. */
@@ -101,13 +101,13 @@ export class PartitionProducer {
     if (kept < batch.length) batch.length = kept;
   }
 
-  #build(ticket: RecordHeader | null): void {
+  #build(topicSequence: RecordHeader | null): void {
     this.#dropDenied();
     if (this.#inFlight.length === 0) {
       this.#client.after(0, () => this.flush());
       return;
     }
-    this.#ticket = ticket;
+    this.#topicSequence = topicSequence;
     this.#send();
   }
 
@@ -115,8 +115,8 @@ export class PartitionProducer {
   #encode(producerId: ProducerId): ArenaRef | null {
     const records = this.#inFlight;
     const first = records[0] as Pending;
-    const ticket = this.#ticket;
-    const firstHeaders = ticket === null ? first.message.headers : [...first.message.headers, ticket];
+    const topicSequence = this.#topicSequence;
+    const firstHeaders = topicSequence === null ? first.message.headers : [...first.message.headers, topicSequence];
     let bytes = BATCH_HEADER_BYTES;
     for (let index = 0; index < records.length; index++) {
       const { timestamp, message } = records[index] as Pending;
@@ -131,7 +131,11 @@ export class PartitionProducer {
     assert(builder.bytes === bytes, 'a batch fills its allocation exactly');
     const producer = { producerId, producerEpoch: id<ProducerEpoch>(this.#epoch), baseSequence: this.#sequence };
     const header = headerOf(builder.finish(this.#crc32c, { producer, isOnly: true }));
-    this.#readers.offerEncoded(this.#log, { header, records, ticket: ticket && ticketOf([ticket]) });
+    this.#readers.offerEncoded(this.#log, {
+      header,
+      records,
+      topicSequence: topicSequence && topicSequenceOf([topicSequence]),
+    });
     return arenaRef;
   }
 
@@ -166,7 +170,7 @@ export class PartitionProducer {
     this.#sequence = (this.#sequence + committed.length) % (SEQUENCE_MAX + 1);
     this.#client.context.count('messages_published', committed.length);
     let offset: number = baseOffset;
-    this.#tickets.report(offset + committed.length, () => {
+    this.#sequencer.report(offset + committed.length, () => {
       for (const { publication, index } of committed)
         publication.settle(index, { partition: this.#partition, offset: offset++ as Offset });
     });

@@ -1,6 +1,6 @@
 /**
  * Asks the partitions of ordered topics for their high watermark, until they respond. Partition 0 also takes reports and
- * answers with a ticket. An actor has one such request per partition in flight, and all callers that come meanwhile share
+ * answers with a topic sequence number. An actor has one such request per partition in flight, and all callers that come meanwhile share
  * the next, so that a sequencer's load depends on the number of writers and not on their batches.
  */
 

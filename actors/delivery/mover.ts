@@ -9,7 +9,7 @@ import {
   type MoveTarget,
   pendingBytesOf,
 } from '../../src/core/delivery/move.ts';
-import { needsTicket } from '../../src/core/delivery/order.ts';
+import { needsSequencer } from '../../src/core/delivery/order.ts';
 import { absorbedPartition } from '../../src/model/absorption.ts';
 import { assert } from '../../src/model/assert.ts';
 import { BATCH_HEADER_BYTES, readBaseSequence, readRecordCount } from '../../src/model/batch.ts';
@@ -30,7 +30,7 @@ import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { DEFERRED } from '../state/proposals.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';
 import type { RecordReader } from './record-reader.ts';
-import { Tickets } from './tickets.ts';
+import { SequencerClient } from './sequencer-client.ts';
 
 export interface MoverOwner {
   readonly client: BrokerClient;
@@ -69,7 +69,7 @@ export class Mover {
   readonly state = new Moves();
   readonly #owner: MoverOwner;
   readonly #sending = new Set<PartitionId>();
-  readonly #tickets = new Map<PartitionId, Tickets>();
+  readonly #sequencers = new Map<PartitionId, SequencerClient>();
   readonly #callbacks = new Map<MovedMessage, (() => void)[]>();
   /** The targets whose batch in flight a full disk has refused. */
   readonly #refused = new Set<PartitionId>();
@@ -204,7 +204,7 @@ export class Mover {
       if (topics.ownerOf(log) !== undefined || isKept(log)) continue;
       this.#owner.propose({ type: 'moveDropped', target: log }, DEFERRED);
       this.#compared.delete(log);
-      this.#tickets.delete(log);
+      this.#sequencers.delete(log);
     }
   }
 
@@ -226,7 +226,7 @@ export class Mover {
 
   #start(log: PartitionId, target: MoveTarget): void {
     const owner = this.#owner;
-    const send = (): void => this.#ticketsOf(log).take((ticket) => this.#build(log, target, ticket));
+    const send = (): void => this.#sequencerOf(log).take((topicSequence) => this.#build(log, target, topicSequence));
     if (target.count > 0) return void owner.whenCommitted(send);
     const { messages, epoch, sequence } = target;
     const bytesMax = owner.client.topics.ownerOf(log)?.topic.settings.batchBytesMax ?? 0;
@@ -244,17 +244,17 @@ export class Mover {
     return flushIntervalOf(topic) || (sharesJournal && bytes < JOURNALED_BATCH_BYTES_MAX / 2 ? BRIEF_FLUSH_MS : 0);
   }
 
-  /** Only the targets that need tickets are remembered. */
-  #ticketsOf(log: PartitionId): Tickets {
+  /** Only the targets that need topic sequence numbers are remembered. */
+  #sequencerOf(log: PartitionId): SequencerClient {
     const { client } = this.#owner;
     const owner = client.topics.ownerOf(log);
-    const tickets = this.#tickets.get(log) ?? new Tickets(client, log, owner?.index ?? id(0));
-    if (owner !== undefined && needsTicket(owner.topic, owner.index)) this.#tickets.set(log, tickets);
-    else this.#tickets.delete(log);
-    return tickets;
+    const sequencer = this.#sequencers.get(log) ?? new SequencerClient(client, log, owner?.index ?? id(0));
+    if (owner !== undefined && needsSequencer(owner.topic, owner.index)) this.#sequencers.set(log, sequencer);
+    else this.#sequencers.delete(log);
+    return sequencer;
   }
 
-  #build(log: PartitionId, target: MoveTarget, ticket: RecordHeader | null): void {
+  #build(log: PartitionId, target: MoveTarget, topicSequence: RecordHeader | null): void {
     const { reader, crc32c, client } = this.#owner;
     const messages = target.messages.slice(0, target.count);
     assert(target.count > 0 && messages.length === target.count, 'a batch in flight must keep its messages');
@@ -265,7 +265,7 @@ export class Mover {
         for (const message of messages) {
           const source = message.valueFrom === undefined ? message : sources.shift();
           const headers = source ? [...message.headers] : [...message.headers, VALUE_LOST];
-          if (ticket !== null && builder.count === 0) headers.push(ticket);
+          if (topicSequence !== null && builder.count === 0) headers.push(topicSequence);
           builder.add(message.timestamp, message.key, source?.value ?? null, headers);
         }
         const producerId = brokerProducerId(this.#owner.log);
@@ -293,7 +293,7 @@ export class Mover {
     );
     const appended = (response: PartitionReply<'appended'>): void => {
       if (response.type === 'appended')
-        this.#ticketsOf(log).report(response.baseOffset + target.count, () =>
+        this.#sequencerOf(log).report(response.baseOffset + target.count, () =>
           this.#finish({ type: 'moveFinished', target: log }, target.messages.slice(0, target.count)),
         );
       else if (response.fault.code === 'OUT_OF_ORDER_SEQUENCE') {

@@ -6,7 +6,7 @@
  * they go through the log in order, or when many of them wait for the same stretch.
  */
 import type { Message } from '../../runtime/actor.ts';
-import { needsTicket } from '../../src/core/delivery/order.ts';
+import { needsSequencer } from '../../src/core/delivery/order.ts';
 import type { CachedRecords, Decoded, Gap, Lookup, RecordCache, Span } from '../../src/core/delivery/record-cache.ts';
 import {
   type BatchBodies,
@@ -18,7 +18,7 @@ import {
 } from '../../src/core/delivery/record-decoding.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { hasBatch, type RecordLocation, type StoredMessage, type Ticket } from '../../src/model/message.ts';
+import { hasBatch, type RecordLocation, type StoredMessage, type TopicSequence } from '../../src/model/message.ts';
 import { isOrdered } from '../../src/model/ordered-topics.ts';
 import { copyOf } from '../../src/model/payload.ts';
 import { resume } from '../messaging/continuation.ts';
@@ -52,7 +52,7 @@ const GAP_BYTES = 2 * KIB;
 const NONE_ABORTED: LogRead['aborted'] = [];
 
 /** What is needed of a `records` reply after its arena reference is released. */
-type Reply = { readonly stable: number; readonly ticket?: Ticket | undefined };
+type Reply = { readonly stable: number; readonly topicSequence?: TopicSequence | undefined };
 
 export class RecordReader implements Participant {
   /** Returns false, and wakes the waiter later, while a log must not be read. */
@@ -229,8 +229,8 @@ export class RecordReader implements Participant {
     return query;
   }
 
-  noteWidth(log: PartitionId, ticket: Ticket | undefined): void {
-    const width = ticket?.ends.length ?? 1;
+  noteWidth(log: PartitionId, topicSequence: TopicSequence | undefined): void {
+    const width = topicSequence?.ends.length ?? 1;
     if (width > 1 && width > (this.#shared.widths.get(log) ?? 1)) this.#shared.widths.set(log, width);
   }
 
@@ -330,7 +330,7 @@ export class RecordReader implements Participant {
       const stable = this.#isolation ? response.end : response.stable;
       this.#decode(
         load,
-        { stable, ticket: response.ticket },
+        { stable, topicSequence: response.ticket },
         {
           log,
           first,
@@ -338,7 +338,7 @@ export class RecordReader implements Participant {
           topic: owner?.topic.id ?? id(0),
           partition: owner?.index ?? id(0),
           aborted: response.aborted ?? NONE_ABORTED,
-          ticketed: owner !== undefined && needsTicket(owner.topic, owner.index),
+          isSequenced: owner !== undefined && needsSequencer(owner.topic, owner.index),
         },
       );
     } else if (response.next > first) this.#gap(load, response.next, false);
@@ -373,9 +373,9 @@ export class RecordReader implements Participant {
    * A read that reached the end of the log is followed by a wait, which saves the empty read that would find the end.
    * An owner that has stopped following the log leaves that to the others.
    */
-  #store(load: Load, { stable: end, ticket }: Reply, decoded: Decoded): void {
+  #store(load: Load, { stable: end, topicSequence }: Reply, decoded: Decoded): void {
     const { log, next } = decoded;
-    this.#cache.add(decoded, next >= end, ticket);
+    this.#cache.add(decoded, next >= end, topicSequence);
     if (next >= end && load.isAwaitedByOwner && this.#isUnread(log, next)) this.#watch(this.#open(log, next));
     this.#finish(load);
   }

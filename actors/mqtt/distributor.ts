@@ -12,7 +12,7 @@ import { FilterSummary, LevelHashes } from '../../src/core/routing/filter-summar
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import type { StoredMessage, Ticket } from '../../src/model/message.ts';
+import type { StoredMessage, TopicSequence } from '../../src/model/message.ts';
 import { names, type TopicName } from '../../src/protocols/mqtt/name-cache.ts';
 import { isRetained } from '../../src/protocols/mqtt/records.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
@@ -60,7 +60,7 @@ interface Stream extends Waiter {
   readonly feeds: Map<string, Feed>;
   /** The next offset to read. Null until the end of the log is known. */
   next: number | null;
-  ticket: Ticket | null;
+  topicSequence: TopicSequence | null;
   bytes: number;
 }
 
@@ -256,7 +256,7 @@ class Distributor implements Actor {
       runs,
       resumesAt,
       continues,
-      ticket: stream.ticket ?? undefined,
+      ticket: stream.topicSequence ?? undefined,
       skipped: feed.skipped ?? undefined,
     });
     if (!continues) feed.request = null;
@@ -298,7 +298,7 @@ class Distributor implements Actor {
       leaderEpoch,
       feeds: new Map(),
       next: null,
-      ticket: null,
+      topicSequence: null,
       bytes: 0,
       wake,
       recordsWanted: Number.POSITIVE_INFINITY,
@@ -364,7 +364,7 @@ class Distributor implements Actor {
     }
     span.isPassed = true;
     stream.next = span.next;
-    stream.ticket = span.ticket ?? stream.ticket;
+    stream.topicSequence = span.topicSequence ?? stream.topicSequence;
     stream.bytes += span.memoryBytes;
     this.#client.context.count('queue_records_matched', index - start);
     return index - start;

@@ -11,7 +11,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { holdsPayloads } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../src/model/limits.ts';
-import type { Ticket } from '../../src/model/message.ts';
+import type { TopicSequence } from '../../src/model/message.ts';
 import type { Principal } from '../../src/model/principal.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
@@ -159,7 +159,8 @@ type PartitionCall =
     } & Isolation)
   /**
    * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.
-   * A `barrier` first commits the whole log in the current epoch. Partition 0 of an ordered topic adds a ticket.
+   * A `barrier` first commits the whole log in the current epoch. Partition 0 of an ordered topic adds a topic sequence
+   * number.
    */
   | {
       readonly type: 'confirm';
@@ -208,8 +209,11 @@ export type PartitionResponse =
       readonly next: Offset;
       readonly bytes: Uint8Array;
       readonly arenaRef?: ArenaRef | undefined;
-      /** From partition 0 of an ordered topic that has several. */
-      readonly ticket?: Ticket;
+      /**
+       * From partition 0 of an ordered topic that has several.
+       * Responses and selections call the topic sequence number `ticket`, as older nodes expect.
+       */
+      readonly ticket?: TopicSequence;
       /** The offset that was asked for, which for a standing watch is the previous reply's `next`. Absent in earlier releases. */
       readonly offset?: Offset;
       readonly continues?: boolean;
@@ -224,7 +228,7 @@ export type PartitionResponse =
       readonly epoch?: Epoch;
       readonly bounds?: LogBounds;
       /** From partition 0 of an ordered topic. */
-      readonly ticket?: Ticket;
+      readonly ticket?: TopicSequence;
     }
   | {
       readonly type: 'measured';

@@ -111,7 +111,7 @@ export class Selections {
 
   /** A selection replaces those of its log, unless it follows them. */
   accept(selection: Selection): void {
-    const { log, epoch, first, next, bytes, runs = NO_RUNS, ticket } = selection;
+    const { log, epoch, first, next, bytes, runs = NO_RUNS, ticket: topicSequence } = selection;
     const { client, reader } = this.#engine;
     const owner = client.topics.ownerOf(log);
     const isCurrent = owner !== undefined && epoch === this.epochOf(log);
@@ -121,13 +121,13 @@ export class Selections {
       this.#held.set(log, all);
     }
     this.wake(log);
-    reader.noteWidth(log, ticket);
+    reader.noteWidth(log, topicSequence);
     if (!isCurrent || next <= first) return;
     if (bytes.length > 0) {
       // A selection that was dropped may overlap this one.
       this.#cache.discardFrom(log, first);
       const decoded = decodeSelection(selection, owner.topic.id, owner.index);
-      this.#cache.add(decoded, true, ticket);
+      this.#cache.add(decoded, true, topicSequence);
       client.context.count('queue_records_decoded', decoded.messages.length);
     }
     all.push({ first, next, readAt: bytes.length > 0 ? this.#cache.reads : null, runs, run: 0 });

@@ -1,14 +1,15 @@
 /**
  * Reads the records that are to be routed, in order, from one partition or from all partitions of an ordered topic.
  * The lowest of the partitions' next records comes first (src/core/delivery/order.ts). A partition that has no next record
- * may still owe an earlier one. Usually the ticket rules that out; otherwise the partition is asked for its end.
+ * may still owe an earlier one. Usually the topic sequence number rules that out; otherwise the partition is asked for
+ * its end.
  */
 
 import { isSameLife, type Position, precedes } from '../../src/core/delivery/order.ts';
 import { indexIn, type Span } from '../../src/core/delivery/record-cache.ts';
 import { assert } from '../../src/model/assert.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { StoredMessage, Ticket } from '../../src/model/message.ts';
+import type { StoredMessage, TopicSequence } from '../../src/model/message.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
 import type { Routing } from './roles.ts';
 import type { Selected } from './selections.ts';
@@ -19,8 +20,8 @@ interface Head extends Position {
   /** The records below `next` were known to be committed when the cache's count of reads was `readAt`. */
   readonly next: number;
   readonly readAt: number;
-  /** A ticket that was issued after the record was published. */
-  readonly later: Ticket | null;
+  /** A topic sequence number that was issued after the record was published. */
+  readonly later: TopicSequence | null;
 }
 
 /** What the router shares with its sources. */
@@ -46,8 +47,8 @@ export class Source implements Waiter {
   readonly #engine: Routing;
   readonly #schedule: Schedule;
   readonly #heads = new Map<PartitionId, Head>();
-  /** The first head that had a ticket from the sequencer's present life. */
-  #life: { readonly ticket: Ticket; readonly readAt: number } | null = null;
+  /** The first head that had a topic sequence number from the sequencer's present life. */
+  #life: { readonly topicSequence: TopicSequence; readonly readAt: number } | null = null;
   /** Of the span that was looked up last: the offset from which a selection replaces it. */
   #spanEnd = UNLIMITED;
 
@@ -103,15 +104,15 @@ export class Source implements Waiter {
     const span = this.#spanOf(log);
     if (span === null) return null;
     const logOffset = this.#routed(log);
-    const { partition, ticket } = span.messages[indexIn(span, logOffset)] as StoredMessage;
+    const { partition, topicSequence } = span.messages[indexIn(span, logOffset)] as StoredMessage;
     const head = {
       log,
       partition,
       logOffset,
-      ticket,
+      topicSequence,
       next: span.next,
       readAt: span.readAt,
-      later: ticket ?? span.ticket,
+      later: topicSequence ?? span.topicSequence,
     };
     this.#heads.set(log, head);
     return head;
@@ -160,9 +161,10 @@ export class Source implements Waiter {
     return typeof found === 'string' || 'next' in found ? found : (init.recordCache.spanAt(log, offset) as Span);
   }
 
-  /** When the first ticket from this life of the sequencer was read. */
-  #lifeOf(ticket: Ticket, readAt: number): number {
-    if (this.#life === null || !isSameLife(this.#life.ticket, ticket)) this.#life = { ticket, readAt };
+  /** When the first topic sequence number from this life of the sequencer was read. */
+  #lifeOf(topicSequence: TopicSequence, readAt: number): number {
+    if (this.#life === null || !isSameLife(this.#life.topicSequence, topicSequence))
+      this.#life = { topicSequence, readAt };
     return this.#life.readAt;
   }
 
@@ -184,7 +186,7 @@ export class Source implements Waiter {
     return null;
   }
 
-  /** Visits the records below `next` that share a ticket and do not follow `rival`. Returns false if `visit` stopped it. */
+  /** Visits the records below `next` that share a topic sequence number and do not follow `rival`. Returns false if `visit` stopped it. */
   #run(span: Span, next: number, rival: Head | null, visit: Visit): boolean {
     const { log, messages } = span;
     const screened = this.#schedule.screenedTo(span, this);
@@ -197,7 +199,7 @@ export class Source implements Waiter {
     this.#engine.isRouting = true;
     let goesOn = visit(message);
     for (let following = messages[++index]; goesOn && following !== undefined; following = messages[++index]) {
-      if (following.logOffset >= end || following.ticket !== message.ticket) break;
+      if (following.logOffset >= end || following.topicSequence !== message.topicSequence) break;
       if (rival !== null && precedes(rival, following)) break;
       this.#engine.init.auditSkipped?.(this.#engine, log, message.logOffset + 1, following.logOffset);
       message = following;

@@ -22,7 +22,7 @@ export function traceMessage(engine: Reads, traced: TracedMessage, then: (traces
     log,
     logOffset: traced.offset,
     batch: NO_BATCH,
-    ticket: null,
+    topicSequence: null,
   };
   const steps = trace(engine, message, traced.value !== undefined);
   engine.reader.until((waiter) => {

@@ -22,7 +22,7 @@ export const PARTITIONERS: Readonly<Record<Partitioner, (key: Uint8Array, partit
   fnv1a: (key, partitions) => Math.abs(fnv1a(key) % partitions),
 };
 
-/** In an ordered topic, only the first partition takes records without tickets. */
+/** In an ordered topic, only the first partition takes records without topic sequence numbers. */
 export function absorbedPartition(
   { partitions: { length }, settings, absorbed }: Topic,
   partition: number,

@@ -56,8 +56,8 @@ export interface RecordLocation {
   readonly logOffset: number;
 }
 
-/** Places a batch among those of its topic's other partitions. See src/core/delivery/order.ts. */
-export interface Ticket {
+/** A topic sequence number, which orders a batch among those of its topic's other partitions. See src/core/delivery/order.ts. */
+export interface TopicSequence {
   readonly epoch: number;
   /** The serial at which the sequencer started. With the epoch, it identifies one life of the sequencer. */
   readonly since: number;
@@ -72,7 +72,7 @@ export interface StoredMessage extends PublishedMessage, RecordLocation {
   readonly batch: Uint8Array;
   /** The batch's producer id, in a copy that has no batch. */
   readonly producer?: number;
-  readonly ticket: Ticket | null;
+  readonly topicSequence: TopicSequence | null;
 }
 
 export const hasBatch = ({ batch }: StoredMessage): boolean => batch.length > BATCH_HEADER_BYTES;

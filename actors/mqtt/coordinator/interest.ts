@@ -165,7 +165,7 @@ export class Interest implements Selector {
   }
 
   #received(log: PartitionId, line: Line, epoch: number, response: SelectResponse): void {
-    const { first, next, bytes, runs, ticket, resumesAt, skipped } = response;
+    const { first, next, bytes, runs, ticket: topicSequence, resumesAt, skipped } = response;
     const { host } = this.#environment;
     const request = line.request as NonNullable<Line['request']>;
     line.isAtEnd = first <= Math.max(request.offset, host.routedTo(log) ?? 0) && next === resumesAt;
@@ -174,7 +174,7 @@ export class Interest implements Selector {
     line.first = first;
     line.resumesAt = resumesAt;
     line.pausedUntil = 0;
-    host.selections.accept({ log, epoch, first, next, bytes, runs, ticket });
+    host.selections.accept({ log, epoch, first, next, bytes, runs, ticket: topicSequence });
     if (skipped !== undefined) this.#owner.skipped(skipped);
   }
 

@@ -212,12 +212,12 @@ export class ReadHandler {
     const { request, offset, uncommitted = false } = message;
     const { firstOffset: begin, highWatermark: end } = this.#log;
     const aborted = uncommitted ? NONE_ABORTED : (remoteAborted ?? this.#transactions.aborted(offset, read.next));
-    const ticket = this.#sequencer?.issueIfWide();
+    const topicSequence = this.#sequencer?.issueIfWide();
     const { bytes, next, arenaRef } = read;
     const stable = this.#stable;
     let response: Records = { type: 'records', request, offset, begin, end, stable, next, bytes, arenaRef, continues };
     if (aborted.length > 0) response = { ...response, aborted };
-    return ticket === undefined ? response : { ...response, ticket };
+    return topicSequence === undefined ? response : { ...response, ticket: topicSequence };
   }
 
   #readSegment(segment: Segment, message: Request<'read'>, from: Address): void {
@@ -352,7 +352,7 @@ export class ReadHandler {
   find(message: Request<'find'>, from: Address): void {
     const { request, at } = message;
     const seen = this.#readLimit(message);
-    const ticket = this.#sequencer?.issueIfWide();
+    const topicSequence = this.#sequencer?.issueIfWide();
     const found = (offset: Offset, timestamp: number): void => {
       if (this.#fence(message, from)) return;
       const isSeen = offset < seen;
@@ -362,7 +362,7 @@ export class ReadHandler {
         offset: isSeen ? offset : seen,
         timestamp: isSeen ? timestamp : -1,
         ...(this.#log.replicated && { epoch: this.#epochAt(Math.min(offset, seen)) }),
-        ...(ticket && { ticket }),
+        ...(topicSequence && { ticket: topicSequence }),
         ...(message.withBounds && { bounds: this.#bounds }),
       });
     };
@@ -377,8 +377,15 @@ export class ReadHandler {
   confirm({ request, committed = [] }: Request<'confirm'>, from: Address): void {
     const { highWatermark: offset, epoch } = this.#log;
     for (const [partition, end] of committed) this.#sequencer?.report(partition, end);
-    const ticket = this.#sequencer?.issue();
-    this.#reply(from, { type: 'found', request, offset, timestamp: -1, epoch, ...(ticket && { ticket }) });
+    const topicSequence = this.#sequencer?.issue();
+    this.#reply(from, {
+      type: 'found',
+      request,
+      offset,
+      timestamp: -1,
+      epoch,
+      ...(topicSequence && { ticket: topicSequence }),
+    });
   }
 
   epochEnd({ request, epoch: wanted }: Request<'epochEnd'>, from: Address): void {

@@ -1,8 +1,8 @@
-/** Issues tickets on the leader of an ordered topic's partition 0. See src/core/delivery/order.ts. */
+/** Issues topic sequence numbers on the leader of an ordered topic's partition 0. See src/core/delivery/order.ts. */
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import type { Ticket } from '../../../src/model/message.ts';
+import type { TopicSequence } from '../../../src/model/message.ts';
 import { isOrdered } from '../../../src/model/ordered-topics.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 
@@ -24,12 +24,12 @@ export class Sequencer {
   }
 
   /** Undefined unless the topic is ordered and has several partitions, so that other replies carry nothing more. */
-  issueIfWide(): Ticket | undefined {
+  issueIfWide(): TopicSequence | undefined {
     return this.#width > 1 ? this.issue() : undefined;
   }
 
   /** Undefined unless the topic is ordered. In a cluster, a leader that restarts has a new epoch; a standalone node counts its starts. */
-  issue(): Ticket | undefined {
+  issue(): TopicSequence | undefined {
     const width = this.#width;
     if (width === 0) return undefined;
     const { replicated, epoch, highWatermark } = this.#log;

@@ -5,7 +5,7 @@
  */
 import { Block } from '../../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
-import { needsTicket } from '../../../src/core/delivery/order.ts';
+import { needsSequencer } from '../../../src/core/delivery/order.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { copyMessage } from '../../../src/core/delivery/record-decoding.ts';
 import { id, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
@@ -84,7 +84,7 @@ export class SparseReads {
           aborted,
           topic: topic.id,
           partition,
-          ticketed: needsTicket(topic, partition),
+          isSequenced: needsSequencer(topic, partition),
         });
       response.arenaRef?.release();
       then(message);

@@ -1,7 +1,7 @@
 /** Appends the records of the topic that has taken a kept topic's name to the kept one. It can be repeated, also at once. */
 
 import type { Unnumbered } from '../../../runtime/ask.ts';
-import { needsTicket } from '../../../src/core/delivery/order.ts';
+import { needsSequencer } from '../../../src/core/delivery/order.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
 import { absorbedPartition, copiedTo, copierFields, copierOf, PARTITIONERS } from '../../../src/model/absorption.ts';
 import { BatchBuilder, recordBytesMax } from '../../../src/model/batch-builder.ts';
@@ -90,7 +90,12 @@ function* read(
         ),
       );
   if (!bodies.ok) return bodies;
-  const topicPartition = { log, topic: topic.id, partition: id<never>(index), ticketed: needsTicket(topic, index) };
+  const topicPartition = {
+    log,
+    topic: topic.id,
+    partition: id<never>(index),
+    isSequenced: needsSequencer(topic, index),
+  };
   const span = decodeSpan({ ...topicPartition, first: from, bytes, aborted }, bodies.value);
   if (span.lost) return failed('DATA_DAMAGED', `partition ${index} of ${topic.name} is unreadable at offset ${from}`);
   return ok({ messages: span.messages, next: span.next, stable });

@@ -7,7 +7,7 @@ import { partitionOfKey } from '../../model/key-hash.ts';
 import type { NewMessage } from '../../model/message.ts';
 import { isOrdered } from '../../model/ordered-topics.ts';
 import { isCompacted, type Topic } from '../../model/topic.ts';
-import { needsTicket, ticketBytesMax } from './order.ts';
+import { needsSequencer, topicSequenceBytesMax } from './order.ts';
 
 export interface Admitted {
   readonly log: PartitionId;
@@ -17,7 +17,7 @@ export interface Admitted {
   readonly size: number;
 }
 
-/** In an ordered topic, a delayed message goes to partition 0 because the scheduler takes no tickets. */
+/** In an ordered topic, a delayed message goes to partition 0 because the scheduler takes no topic sequence numbers. */
 function partitionOf(
   { partition, key, deliverAt }: NewMessage,
   { partitions, settings }: Topic,
@@ -38,7 +38,8 @@ export function admit(message: NewMessage, topic: Topic | undefined, now: number
   const log = partitions[partition];
   if (log === undefined)
     return fault('UNKNOWN_PARTITION', `topic ${name} has partitions 0 to ${count - 1}, not ${partition}`);
-  const size = recordBytesMax(key, value, headers) + (needsTicket(topic, partition) ? ticketBytesMax(count) : 0);
+  const size =
+    recordBytesMax(key, value, headers) + (needsSequencer(topic, partition) ? topicSequenceBytesMax(count) : 0);
   if (BATCH_HEADER_BYTES + size > settings.batchBytesMax)
     return fault(
       'BATCH_TOO_LARGE',

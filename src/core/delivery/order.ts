@@ -1,69 +1,70 @@
 /**
  * One order across the partitions of a topic: a message that was confirmed before another was published precedes it.
  *
- * The leader of partition 0 is the sequencer. A batch for another partition carries a ticket, which its writer requests
- * after it has received the batch's messages. The records of partition 0 need none, because a ticket has that
- * partition's high watermark. So a topic with one partition has no tickets, and can gain partitions at any time.
+ * The leader of partition 0 is the sequencer. A batch for another partition carries a topic sequence number, which its writer requests
+ * after it has received the batch's messages. The records of partition 0 need none, because a sequence number has that
+ * partition's high watermark. So a topic with one partition has no sequence numbers, and can gain partitions at any
+ * time.
  *
- * Tickets need not rise within a partition. If A was committed before B was published, A and everything before it in its
- * partition have lower tickets than B, so a reader that always takes the lowest next record takes A first.
+ * Sequence numbers need not rise within a partition. If A was committed before B was published, A and everything before it in its
+ * partition have lower sequence numbers than B, so a reader that always takes the lowest next record takes A first.
  *
- * A writer reports its batch's end to the sequencer before it confirms the messages, and tickets list these ends. They
- * tell a reader which partitions it need not wait for. Tickets alone decide the order.
+ * A writer reports its batch's end to the sequencer before it confirms the messages, and sequence numbers list these
+ * ends. They tell a reader which partitions it need not wait for. Sequence numbers alone decide the order.
  */
 import { id, type PartitionId, type PartitionIndex } from '../../model/ids.ts';
-import type { StoredMessage, Ticket } from '../../model/message.ts';
+import type { StoredMessage, TopicSequence } from '../../model/message.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import { isOrdered } from '../../model/ordered-topics.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import type { Topic } from '../../model/topic.ts';
 import { VarintReader, writeVarint } from '../../model/varint.ts';
 
-/** The last header of a batch's first record, with the fields of a ticket as varints. Part of the storage format. */
-const TICKET_HEADER = 'callboard.ticket';
+/** The last header of a batch's first record, with the fields of a TopicSequence as varints. Its name is stored. */
+const TOPIC_SEQUENCE_HEADER = 'callboard.ticket';
 const VARINT_BYTES_MAX = 8;
 
-export type Position = Pick<StoredMessage, 'partition' | 'logOffset' | 'ticket'>;
+export type Position = Pick<StoredMessage, 'partition' | 'logOffset' | 'topicSequence'>;
 
-export const needsTicket = ({ settings }: Topic, partition: number): boolean => partition > 0 && isOrdered(settings);
+export const needsSequencer = ({ settings }: Topic, partition: number): boolean => partition > 0 && isOrdered(settings);
 
-/** Upper bound on what a ticket adds to a batch. */
-export const ticketBytesMax = (partitions: number): number =>
-  TICKET_HEADER.length + VARINT_BYTES_MAX * (4 + partitions);
+/** Upper bound on what a sequence number adds to a batch. */
+export const topicSequenceBytesMax = (partitions: number): number =>
+  TOPIC_SEQUENCE_HEADER.length + VARINT_BYTES_MAX * (4 + partitions);
 
-export function ticketHeader({ epoch, since, serial, ends }: Ticket): RecordHeader {
-  const bytes = Buffer.allocUnsafe(ticketBytesMax(ends.length));
+export function topicSequenceHeader({ epoch, since, serial, ends }: TopicSequence): RecordHeader {
+  const bytes = Buffer.allocUnsafe(topicSequenceBytesMax(ends.length));
   let at = 0;
   for (const field of [epoch, since, serial, ...ends]) at = writeVarint(bytes, at, field);
-  return { key: TICKET_HEADER, value: bytes.subarray(0, at) };
+  return { key: TOPIC_SEQUENCE_HEADER, value: bytes.subarray(0, at) };
 }
 
 /** @param headers those of a batch's first record. */
-export function ticketOf(headers: readonly RecordHeader[]): Ticket | null {
+export function topicSequenceOf(headers: readonly RecordHeader[]): TopicSequence | null {
   const header = headers.at(-1);
-  if (header?.key !== TICKET_HEADER || header.value === null) return null;
+  if (header?.key !== TOPIC_SEQUENCE_HEADER || header.value === null) return null;
   const reader = new VarintReader().over(header.value, 0, header.value.length);
-  const ticket = {
+  const topicSequence = {
     epoch: reader.varlong(),
     since: reader.varlong(),
     serial: reader.varlong(),
     ends: [reader.varlong()],
   };
-  while (reader.position < reader.end && !reader.failed) ticket.ends.push(reader.varlong());
-  return reader.failed ? null : ticket;
+  while (reader.position < reader.end && !reader.failed) topicSequence.ends.push(reader.varlong());
+  return reader.failed ? null : topicSequence;
 }
 
-export const isSameLife = (a: Ticket, b: Ticket): boolean => a.epoch === b.epoch && a.since === b.since;
+export const isSameLife = (a: TopicSequence, b: TopicSequence): boolean => a.epoch === b.epoch && a.since === b.since;
 
 /**
- * Compares records of two different partitions. A record that lacks its ticket, such as a Kafka producer's, comes first,
+ * Compares records of two different partitions. A record that lacks its sequence number, such as a Kafka producer's, comes first,
  * because a later message may depend on it.
  */
 export function precedes(a: Position, b: Position): boolean {
-  if (a.partition === 0) return b.ticket !== null && a.logOffset < (b.ticket.ends[0] as number);
+  if (a.partition === 0) return b.topicSequence !== null && a.logOffset < (b.topicSequence.ends[0] as number);
   if (b.partition === 0) return !precedes(b, a);
-  if (a.ticket === null || b.ticket === null) return b.ticket !== null;
-  return (a.ticket.epoch - b.ticket.epoch || a.ticket.serial - b.ticket.serial) < 0;
+  if (a.topicSequence === null || b.topicSequence === null) return b.topicSequence !== null;
+  return (a.topicSequence.epoch - b.topicSequence.epoch || a.topicSequence.serial - b.topicSequence.serial) < 0;
 }
 
 /**

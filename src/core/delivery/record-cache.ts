@@ -9,7 +9,7 @@
 import type { HeapBudget } from '../../model/heap-account.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import type { StoredMessage, Ticket } from '../../model/message.ts';
+import type { StoredMessage, TopicSequence } from '../../model/message.ts';
 import { isPayload } from '../../model/payload.ts';
 import { QUEUE_PARTITIONS } from '../../model/queue.ts';
 
@@ -50,8 +50,8 @@ export interface Span extends Decoded {
   readonly key: PartitionId;
   /** The cache's count of reads, including this one. */
   readonly readAt: number;
-  /** The ticket with which partition 0 of an ordered topic answered the read. */
-  readonly ticket: Ticket | null;
+  /** The topic sequence number with which partition 0 of an ordered topic answered the read. */
+  readonly topicSequence: TopicSequence | null;
   /** A reader has reached the last message. */
   isPassed: boolean;
   /** Readers no longer find it. Its memory is counted until its turn to be evicted comes. */
@@ -99,7 +99,7 @@ function viewOf(cache: RecordCache, view: number): CachedRecords {
     get: (log, offset) => cache.get(idIn(view, log), offset),
     spanAt: (log, offset) => cache.spanAt(idIn(view, log), offset),
     spanBefore: (log, offset) => cache.spanBefore(idIn(view, log), offset),
-    add: (decoded, isTail, ticket) => cache.add(decoded, isTail, ticket, idIn(view, decoded.log)),
+    add: (decoded, isTail, topicSequence) => cache.add(decoded, isTail, topicSequence, idIn(view, decoded.log)),
     discardFrom: (log, offset) => cache.discardFrom(idIn(view, log), offset),
   };
 }
@@ -209,7 +209,7 @@ export class RecordCache {
    * The new span is kept even if it alone exceeds the limit.
    * @param isTail it was read at the end of its log.
    */
-  add(decoded: Decoded, isTail = false, ticket: Ticket | null = null, key = decoded.log): void {
+  add(decoded: Decoded, isTail = false, topicSequence: TopicSequence | null = null, key = decoded.log): void {
     const { log, first, next, lost, messages, memoryBytes, excerptCount } = decoded;
     if (this.spanAt(key, first) !== undefined) return;
     this.shrink(memoryBytes);
@@ -230,7 +230,7 @@ export class RecordCache {
       memoryBytes,
       excerptCount,
       readAt,
-      ticket,
+      topicSequence,
       isPassed: false,
       isHidden: false,
     };

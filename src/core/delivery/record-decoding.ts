@@ -15,12 +15,12 @@ import {
 import { isControl, isTransactional } from '../../model/control.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
-import type { MessageContent, StoredMessage, Ticket } from '../../model/message.ts';
+import type { MessageContent, StoredMessage, TopicSequence } from '../../model/message.ts';
 import { copyOf, isPayload } from '../../model/payload.ts';
 import { headerText, textHeader } from '../../model/properties.ts';
 import { RELOCATION_LOG } from '../../model/queue.ts';
 import { type Decompress, type RecordHeader, Records } from '../../model/record.ts';
-import { ticketOf } from './order.ts';
+import { topicSequenceOf } from './order.ts';
 import type { Decoded } from './record-cache.ts';
 
 export interface LogRead {
@@ -30,15 +30,15 @@ export interface LogRead {
   readonly first: number;
   readonly bytes: Uint8Array;
   readonly aborted: readonly (readonly [producer: number, first: number])[];
-  /** The batches may carry tickets. */
-  readonly ticketed?: boolean;
+  /** The batches may carry topic sequence numbers. */
+  readonly isSequenced?: boolean;
 }
 
 /** A batch that the shard's batcher has sent, with the messages that it was built from. */
 export interface Encoded {
   readonly header: Uint8Array;
   readonly records: readonly { readonly message: MessageContent; readonly timestamp: number }[];
-  readonly ticket: Ticket | null;
+  readonly topicSequence: TopicSequence | null;
 }
 
 /** The records section of each of a read's leading batches. */
@@ -50,9 +50,9 @@ type Decoding = Omit<Decoded, 'next' | 'messages' | 'memoryBytes'> & {
   memoryBytes: number;
 };
 
-/** A batch's ticket, and the offset of the record whose last header it is. */
+/** A batch's topic sequence number, and the offset of the record whose last header it is. */
 interface Stamp {
-  readonly ticket: Ticket;
+  readonly topicSequence: TopicSequence;
   readonly offset: number;
 }
 
@@ -60,7 +60,7 @@ interface Stamp {
 export const SPAN_BYTES = 2_048;
 export const MESSAGE_BYTES = 320;
 export const HEADER_BYTES = 180;
-const TICKET_BYTES = 200;
+const TOPIC_SEQUENCE_BYTES = 200;
 const BODY_BYTES = 400;
 export const NUMBER_BYTES = 8;
 export const DECODED_BYTES_MAX = 2 * MIB;
@@ -121,7 +121,7 @@ function decode(read: LogRead, bodies: BatchBodies | undefined, excerptCount: nu
       const ownBytes = excerptCount === undefined && body === 'uncompressed' ? 0 : records.bodyBytes + BODY_BYTES;
       span.memoryBytes += ownBytes;
       bytesMax += ownBytes;
-      const stamp = read.ticketed ? stampOf(new Records(batch, section)) : null;
+      const stamp = read.isSequenced ? stampOf(new Records(batch, section)) : null;
       const kept = excerptCount === undefined ? batch : headerOf(batch);
       if (!addMessages(span, read, kept, records, stamp, bytesMax)) return span;
       if (records.damaged) return endBefore(span, batch);
@@ -143,10 +143,10 @@ export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined, needs
   // These bytes have the checksum and the producer's sequence.
   for (let at = BATCH_CHECKED_FROM - 4; at < BATCH_HEADER_BYTES; at++)
     if (bytes[at] !== encoded.header[at]) return undefined;
-  const { records, ticket } = encoded;
-  if (read.ticketed ? ticket === null : ticket !== null) return undefined;
+  const { records, topicSequence } = encoded;
+  if (read.isSequenced ? topicSequence === null : topicSequence !== null) return undefined;
   const batch = isPayload(bytes) && !needsBatch ? headerOf(bytes) : copyOf(bytes);
-  let memoryBytes = SPAN_BYTES + batch.length + (ticket === null ? 0 : TICKET_BYTES);
+  let memoryBytes = SPAN_BYTES + batch.length + (topicSequence === null ? 0 : TOPIC_SEQUENCE_BYTES);
   let pinned: ArrayBufferLike | undefined;
   const messages = records.map(({ message: { key, value, headers }, timestamp }, index): StoredMessage => {
     const offset = id<Offset>(first + index);
@@ -154,7 +154,7 @@ export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined, needs
     const buffer = value?.buffer ?? pinned;
     memoryBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES + (buffer === pinned ? 0 : (buffer?.byteLength ?? 0));
     pinned = buffer;
-    return { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, ticket };
+    return { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, topicSequence };
   });
   return { log, first, next: first + messages.length, lost: false, messages, memoryBytes };
 }
@@ -166,8 +166,8 @@ export function copyMessage(read: LogRead): StoredMessage | undefined {
 }
 
 function stampOf(records: Records): Stamp | null {
-  const ticket = records.next() ? ticketOf(records.headers) : null;
-  return ticket && { ticket, offset: records.offset };
+  const topicSequence = records.next() ? topicSequenceOf(records.headers) : null;
+  return topicSequence && { topicSequence, offset: records.offset };
 }
 
 /** Returns false if it stopped because the span has reached `bytesMax`. */
@@ -179,12 +179,24 @@ function addMessages(
   stamp: Stamp | null,
   bytesMax: number,
 ): boolean {
-  const ticket = stamp?.ticket ?? null;
-  if (ticket !== null) span.memoryBytes += TICKET_BYTES + NUMBER_BYTES * ticket.ends.length;
+  const topicSequence = stamp?.topicSequence ?? null;
+  if (topicSequence !== null) span.memoryBytes += TOPIC_SEQUENCE_BYTES + NUMBER_BYTES * topicSequence.ends.length;
   while (records.next()) {
     const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
     const headers = offset === stamp?.offset ? sharedHeaders.slice(0, -1) : sharedHeaders;
-    const message = { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, ticket };
+    const message = {
+      topic,
+      partition,
+      offset,
+      timestamp,
+      key,
+      value,
+      headers,
+      log,
+      logOffset: offset,
+      batch,
+      topicSequence,
+    };
     span.messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
     span.next = offset + 1;
     span.memoryBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES;

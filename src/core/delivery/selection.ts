@@ -10,7 +10,7 @@
 import { assert } from '../../model/assert.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import { contentBytes, producerOf, type StoredMessage, type Ticket } from '../../model/message.ts';
+import { contentBytes, producerOf, type StoredMessage, type TopicSequence } from '../../model/message.ts';
 import type { RecordHeader } from '../../model/record.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { VarintReader, writeVarint } from '../../model/varint.ts';
@@ -33,8 +33,8 @@ export interface Selection {
   readonly bytes: Uint8Array;
   /** Instead of `bytes`: the first offset and the end of each run of selected records, in turn. */
   readonly runs?: readonly number[] | undefined;
-  /** From partition 0 of a topic with several: a ticket that was issued after the records were published. */
-  readonly ticket?: Ticket | undefined;
+  /** From partition 0 of a topic with several: a topic sequence number that was issued after the records were published. */
+  readonly ticket?: TopicSequence | undefined;
 }
 
 /** A larger record is cheaper to read from its partition, which passes it by reference. */
@@ -108,10 +108,10 @@ export class SelectionBuilder {
   }
 
   #write(message: StoredMessage, size: number): void {
-    const { logOffset, timestamp, key, value, headers, batch, ticket } = message;
+    const { logOffset, timestamp, key, value, headers, batch, topicSequence } = message;
     const previous = this.#previous;
     // A header's name was counted in characters, of which each takes up to three bytes.
-    const numbers = 12 + 2 * headers.length + (ticket?.ends.length ?? 0);
+    const numbers = 12 + 2 * headers.length + (topicSequence?.ends.length ?? 0);
     this.#reserve(size + 2 * (size - (value?.length ?? 0)) + VARINT_BYTES_MAX * numbers);
     const buffer = this.#buffer;
     const flags =
@@ -121,7 +121,8 @@ export class SelectionBuilder {
     buffer[this.#length] = flags;
     let at = writeVarint(buffer, this.#length + 1, logOffset - (previous?.logOffset ?? this.first));
     at = writeVarint(buffer, at, timestamp);
-    if (flags & NEW_BATCH) at = writeTicket(buffer, writeVarint(buffer, at, producerOf(message) ?? -1), ticket);
+    if (flags & NEW_BATCH)
+      at = writeTopicSequence(buffer, writeVarint(buffer, at, producerOf(message) ?? -1), topicSequence);
     if (flags & NEW_KEY) at = writeBytes(buffer, at, key);
     if (flags & NEW_HEADERS) at = writeHeaders(buffer, at, headers);
     this.#length = writeBytes(buffer, at, value);
@@ -152,10 +153,10 @@ function writeHeaders(buffer: Uint8Array, start: number, headers: readonly Recor
   return at;
 }
 
-function writeTicket(buffer: Uint8Array, start: number, ticket: Ticket | null): number {
-  let at = writeVarint(buffer, start, ticket?.ends.length ?? -1);
-  if (ticket !== null)
-    for (const field of [ticket.epoch, ticket.since, ticket.serial, ...ticket.ends])
+function writeTopicSequence(buffer: Uint8Array, start: number, topicSequence: TopicSequence | null): number {
+  let at = writeVarint(buffer, start, topicSequence?.ends.length ?? -1);
+  if (topicSequence !== null)
+    for (const field of [topicSequence.epoch, topicSequence.since, topicSequence.serial, ...topicSequence.ends])
       at = writeVarint(buffer, at, field);
   return at;
 }
@@ -174,14 +175,14 @@ function readHeaders(reader: VarintReader): readonly RecordHeader[] {
   return headers;
 }
 
-function readTicket(reader: VarintReader): Ticket | null {
+function readTopicSequence(reader: VarintReader): TopicSequence | null {
   const length = reader.varint();
   if (length < 0) return null;
   const field = (): number => reader.varlong();
   return { epoch: field(), since: field(), serial: field(), ends: Array.from({ length }, field) };
 }
 
-/** As in a read, records that repeat a key, the headers or a ticket share that object. */
+/** As in a read, records that repeat a key, the headers or a topic sequence number share that object. */
 export function decodeSelection(selection: Selection, topic: TopicId, partition: PartitionIndex): Decoded {
   const { log, first, next } = selection;
   const bytes = new Uint8Array(selection.bytes);
@@ -190,7 +191,7 @@ export function decodeSelection(selection: Selection, topic: TopicId, partition:
   let memoryBytes = SPAN_BYTES + bytes.length;
   let logOffset = first;
   let producer = -1;
-  let ticket: Ticket | null = null;
+  let topicSequence: TopicSequence | null = null;
   let key: Uint8Array | null = null;
   let headers = NO_HEADERS;
   while (reader.position < reader.end) {
@@ -199,7 +200,7 @@ export function decodeSelection(selection: Selection, topic: TopicId, partition:
     const timestamp = reader.varlong();
     if (flags & NEW_BATCH) {
       producer = reader.varlong();
-      ticket = readTicket(reader);
+      topicSequence = readTopicSequence(reader);
     }
     if (flags & NEW_KEY) key = readBytes(reader);
     if (flags & NEW_HEADERS) headers = readHeaders(reader);
@@ -217,7 +218,7 @@ export function decodeSelection(selection: Selection, topic: TopicId, partition:
       log,
       logOffset,
       batch,
-      ticket,
+      topicSequence,
       producer,
     });
     memoryBytes += MESSAGE_BYTES + HEADER_BYTES * headers.length;

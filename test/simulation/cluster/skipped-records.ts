@@ -34,10 +34,10 @@ export function auditOfSkips(violate: (text: string) => void, skipped: () => voi
   return (init) => {
     const { recordCache } = init;
     const add = recordCache.add.bind(recordCache);
-    recordCache.add = (decoded, isTail, ticket, key) => {
+    recordCache.add = (decoded, isTail, topicSequence, key) => {
       if (key === undefined)
         for (const message of decoded.messages) records.set(`${decoded.log}:${message.logOffset}`, message);
-      add(decoded, isTail, ticket, key);
+      add(decoded, isTail, topicSequence, key);
     };
     return { ...init, auditSkipped };
   };

@@ -2,7 +2,12 @@
 
 import test from 'ava';
 import { partitionAddress } from '../../../actors/partition/contract.ts';
-import { partitionOfShard, ticketBytesMax, ticketHeader, ticketOf } from '../../../src/core/delivery/order.ts';
+import {
+  partitionOfShard,
+  topicSequenceBytesMax,
+  topicSequenceHeader,
+  topicSequenceOf,
+} from '../../../src/core/delivery/order.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
@@ -69,7 +74,7 @@ test('a backlog is routed in order although the cache holds only one read', (t) 
   t.deepEqual(valuesOf(node.drain(queue)), values);
 });
 
-test('the batches of one turn share a ticket', (t) => {
+test('the batches of one turn share a topic sequence number', (t) => {
   const { node, topic } = setUp(4);
   node.publish(
     topic,
@@ -82,7 +87,7 @@ test('the batches of one turn share a ticket', (t) => {
       bytesMax: 1,
     });
     const records = new Records(bytes, bytes.subarray(BATCH_HEADER_BYTES));
-    return records.next() ? ticketOf(records.headers) : null;
+    return records.next() ? topicSequenceOf(records.headers) : null;
   });
   t.like(first, { ends: [0, 0, 0, 0] });
   t.deepEqual(others, [first, first]);
@@ -99,9 +104,9 @@ test('a message without a partition and a delayed message go to partition 0', (t
   );
 });
 
-test('a header that imitates a ticket is delivered, and does not move its message', (t) => {
+test('a header that imitates a topic sequence number is delivered, and does not move its message', (t) => {
   const { node, topic, queue } = setUp(3);
-  const forged = ticketHeader({ epoch: 0, since: 0, serial: 0, ends: [0, 0, 0] });
+  const forged = topicSequenceHeader({ epoch: 0, since: 0, serial: 0, ends: [0, 0, 0] });
   const first = publishInTurn(node, topic, 'first', [2]);
   node.publish(topic, [{ ...content('forged'), headers: [forged], partition: id(1) }]);
   node.powerCut();
@@ -113,21 +118,21 @@ test('a header that imitates a ticket is delivered, and does not move its messag
   );
 });
 
-test('only a well-formed last header is a ticket', (t) => {
-  const ticket = { epoch: 3, since: 1, serial: 2 ** 52, ends: [17, 0, 300] };
-  const header = ticketHeader(ticket);
+test('only a well-formed last header is a topic sequence number', (t) => {
+  const topicSequence = { epoch: 3, since: 1, serial: 2 ** 52, ends: [17, 0, 300] };
+  const header = topicSequenceHeader(topicSequence);
   const stored = Buffer.from('060280808080808080102200d804', 'hex');
   t.deepEqual(header, { key: 'callboard.ticket', value: stored });
-  t.deepEqual(ticketOf([textHeader('a', 'b'), header]), ticket);
-  t.is(ticketOf([header, textHeader('a', 'b')]), null);
+  t.deepEqual(topicSequenceOf([textHeader('a', 'b'), header]), topicSequence);
+  t.is(topicSequenceOf([header, textHeader('a', 'b')]), null);
   for (const value of [null, stored.subarray(0, 10), stored.subarray(0, -1), Buffer.alloc(40, 0xff)])
-    t.is(ticketOf([{ ...header, value }]), null);
+    t.is(topicSequenceOf([{ ...header, value }]), null);
 });
 
-test('the largest ticket fits the room that a message leaves for it', (t) => {
+test('the largest topic sequence number fits the room that a message leaves for it', (t) => {
   const large = Number.MAX_SAFE_INTEGER;
-  const header = ticketHeader({ epoch: large, since: large, serial: large, ends: Array(64).fill(large) });
-  t.true(recordBytesMax(null, null, [header]) - recordBytesMax(null, null, []) <= ticketBytesMax(64));
+  const header = topicSequenceHeader({ epoch: large, since: large, serial: large, ends: Array(64).fill(large) });
+  t.true(recordBytesMax(null, null, [header]) - recordBytesMax(null, null, []) <= topicSequenceBytesMax(64));
 });
 
 test('each shard of a standalone node publishes to a partition of its own', (t) => {

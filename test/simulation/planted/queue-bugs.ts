@@ -80,9 +80,9 @@ export const queueBugs: readonly PlantedBug[] = [
     workload,
   },
   {
-    name: 'queues: order ignores the tickets',
+    name: 'queues: order ignores the topic sequence numbers',
     file: 'src/core/delivery/order.ts',
-    old: 'a.ticket.serial - b.ticket.serial',
+    old: 'a.topicSequence.serial - b.topicSequence.serial',
     planted: 'a.partition - b.partition',
     why: 'a backlog is routed partition by partition',
     workload,
@@ -97,7 +97,7 @@ export const queueBugs: readonly PlantedBug[] = [
   },
   {
     name: 'queues: order confirms a batch without reporting its end',
-    file: 'actors/delivery/tickets.ts',
+    file: 'actors/delivery/sequencer-client.ts',
     old: 'else this.#ask(sequencer, [this.#partition, end], then);',
     planted: 'else then();',
     why: 'readers do not wait for the partition',

@@ -61,7 +61,7 @@ export function* orderWorkload(broker: Broker, topic: Topic): Task {
     let latest: Publish | undefined;
     for (const [value, { headers }] of contents) {
       const entry = history[Number(value)] as Publish;
-      run.check(headers.length === 0, `message ${value} was delivered with its ticket`);
+      run.check(headers.length === 0, `message ${value} was delivered with its topic sequence number`);
       if (latest !== undefined && entry.confirmedAt < latest.sentAt)
         cluster.violate(
           `${queue.name}: message ${history.indexOf(latest)} of partition ${latest.partition} overtook ${value} of partition ${entry.partition}`,

@@ -43,23 +43,26 @@ test.serial('publishers spread over the partitions, and a backlog keeps the orde
   t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
 });
 
-test.serial('pipelined messages keep their order across retained ones, and subscribers see no ticket', async (t) => {
-  const subscriber = await node.subscriber('mixed/+');
-  for (const [index, publisher] of (await connectMany()).entries())
-    publisher.send(
-      ...numbers(8).map((number) => publisher.message(`mixed/${index}`, String(number), { retain: number === 4 })),
+test.serial(
+  'pipelined messages keep their order across retained ones, and subscribers see no topic sequence number',
+  async (t) => {
+    const subscriber = await node.subscriber('mixed/+');
+    for (const [index, publisher] of (await connectMany()).entries())
+      publisher.send(
+        ...numbers(8).map((number) => publisher.message(`mixed/${index}`, String(number), { retain: number === 4 })),
+      );
+    const received = new Map<string, number[]>();
+    for (let left = 30 * 8; left > 0; left--) {
+      const { topic, payload, properties } = await subscriber.next('publish');
+      received.set(topic, [...(received.get(topic) ?? []), Number(payload)]);
+      t.is(properties?.userProperties, undefined);
+    }
+    t.deepEqual(
+      [...received.values()],
+      numbers(30).map(() => numbers(8)),
     );
-  const received = new Map<string, number[]>();
-  for (let left = 30 * 8; left > 0; left--) {
-    const { topic, payload, properties } = await subscriber.next('publish');
-    received.set(topic, [...(received.get(topic) ?? []), Number(payload)]);
-    t.is(properties?.userProperties, undefined);
-  }
-  t.deepEqual(
-    [...received.values()],
-    numbers(30).map(() => numbers(8)),
-  );
-});
+  },
+);
 
 test.serial('a backlog of mixed messages precedes the will when its client reconnects at once', async (t) => {
   const subscriber = await node.subscriber('burst');

@@ -24,7 +24,7 @@ const content = fc.record({
   value: bytes,
   headers: fc.array(fc.record({ key: fc.string({ unit: 'grapheme' }), value: bytes }, { noNullPrototype: true })),
   producer: fc.oneof(number, fc.constant(-1)),
-  ticket: fc.option(
+  topicSequence: fc.option(
     fc.record({ epoch: number, since: number, serial: number, ends: fc.array(number) }, { noNullPrototype: true }),
   ),
 });
@@ -37,7 +37,7 @@ function messageAt(offset: number, fields: object): StoredMessage {
     value: null,
     headers: [],
     producer: -1,
-    ticket: null,
+    topicSequence: null,
     ...place,
     ...fields,
   } as never;
@@ -134,7 +134,7 @@ test('the records that a batcher has offered equal those that decoding gives', (
       const builder = new BatchBuilder();
       for (const { timestamp, message } of records) builder.add(timestamp, message.key, message.value, message.headers);
       const bytes = builder.finish(crc32c);
-      const encoded = { header: headerOf(bytes), records, ticket: null };
+      const encoded = { header: headerOf(bytes), records, topicSequence: null };
       writeInt64(bytes, 0, FIRST);
       const read = { log: id(70), topic: id(7), partition: id(0), first: FIRST, bytes, aborted: [] } as LogRead;
       const { memoryBytes, ...expected } = decodeSpan(read);

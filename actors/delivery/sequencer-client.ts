@@ -1,15 +1,15 @@
-/** Gets tickets for a partition's batches from the sequencer, and reports their ends. See src/core/delivery/order.ts. */
-import { needsTicket, ticketHeader } from '../../src/core/delivery/order.ts';
+/** Gets topic sequence numbers for a partition's batches from the sequencer, and reports their ends. See src/core/delivery/order.ts. */
+import { needsSequencer, topicSequenceHeader } from '../../src/core/delivery/order.ts';
 import type { PartitionId, PartitionIndex } from '../../src/model/ids.ts';
-import type { Ticket } from '../../src/model/message.ts';
+import type { TopicSequence } from '../../src/model/message.ts';
 import type { RecordHeader } from '../../src/model/record.ts';
 import { type BrokerClient, type Confirmation, RETRY_MS } from './broker-client.ts';
 
-export class Tickets {
+export class SequencerClient {
   readonly #client: BrokerClient;
   readonly #log: PartitionId;
   readonly #partition: PartitionIndex;
-  /** The sequencer has been unavailable for too long, so batches go without a ticket until it responds. */
+  /** The sequencer has been unavailable for too long, so batches go without a topic sequence number until it responds. */
   #absent = false;
 
   constructor(client: BrokerClient, log: PartitionId, partition: PartitionIndex) {
@@ -26,9 +26,9 @@ export class Tickets {
     const sequencer = this.#sequencer;
     if (sequencer === undefined) then(null);
     else
-      this.#ask(sequencer, undefined, (ticket) => {
-        if (ticket === undefined) then(null);
-        else if (this.#partition < ticket.ends.length) then(ticketHeader(ticket));
+      this.#ask(sequencer, undefined, (topicSequence) => {
+        if (topicSequence === undefined) then(null);
+        else if (this.#partition < topicSequence.ends.length) then(topicSequenceHeader(topicSequence));
         // Readers learn of new partitions from the sequencer, so it must know this one first.
         else this.#client.after(RETRY_MS, () => this.take(then));
       });
@@ -43,12 +43,16 @@ export class Tickets {
 
   get #sequencer(): PartitionId | undefined {
     const topic = this.#client.topics.ownerOf(this.#log)?.topic;
-    return topic !== undefined && needsTicket(topic, this.#partition) && !this.#absent
+    return topic !== undefined && needsSequencer(topic, this.#partition) && !this.#absent
       ? topic.partitions[0]
       : undefined;
   }
 
-  #ask(sequencer: PartitionId, committed: Confirmation['committed'], then: (ticket?: Ticket) => void): void {
+  #ask(
+    sequencer: PartitionId,
+    committed: Confirmation['committed'],
+    then: (topicSequence?: TopicSequence) => void,
+  ): void {
     let isWaiting = true;
     this.#client.confirm(sequencer, {
       committed,
