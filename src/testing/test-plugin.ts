@@ -26,7 +26,7 @@ import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/in
 import { type ConsumePlan, namesOf, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
 import { type Configured, configure, expect } from '../plugins/worker/definition.ts';
 import { isError, stackOf } from '../plugins/worker/handler-failures.ts';
-import type { Ledger } from '../plugins/worker/ledger.ts';
+import type { OffsetStore } from '../plugins/worker/offset-store.ts';
 import { draftOf } from '../plugins/worker/publisher.ts';
 import { buildBatch, messageAt } from '../plugins/worker/records.ts';
 import { type ReadPartition, redrivenFor } from '../plugins/worker/redrive.ts';
@@ -458,7 +458,7 @@ export class TestedPlugin<Inbox = never> {
     const plan = this.#plan as ConsumePlan;
     const store = this.#storeOf(plan, (partition.source ?? partition).topic.name, partition.index);
     const { offsets } = this.#broker;
-    const ledger: Ledger = {
+    const offsetStore: OffsetStore = {
       get offset() {
         return offsets.get(partition.id) ?? id<Offset>(0);
       },
@@ -471,7 +471,7 @@ export class TestedPlugin<Inbox = never> {
         for (const output of outputs) this.#broker.publish({ ...output, topic: output.target.id });
       },
     };
-    return this.#plugin.consumption?.cursorOn(partition, ledger) as Cursor;
+    return this.#plugin.consumption?.cursorOn(partition, offsetStore) as Cursor;
   }
 
   #storeOf(plan: ConsumePlan, topic: string, partition: number): StoredValues | undefined {

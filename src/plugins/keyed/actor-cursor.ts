@@ -11,7 +11,7 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset } from '../../model/ids.ts';
 import { PARTITION_KEY, type PartitionRecord } from '../../model/keyed-actors.ts';
 import type { Stalls } from '../worker/consumer.ts';
-import type { Ledger } from '../worker/ledger.ts';
+import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
 import type { StoredValues } from '../worker/store.ts';
@@ -55,7 +55,7 @@ export class ActorCursor implements Cursor {
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
   readonly #partition: LedPartition;
-  readonly #ledger: Ledger;
+  readonly #offsetStore: OffsetStore;
   readonly #store: ActorStore;
   readonly #time: PartitionClock;
   readonly #scope: { -readonly [Name in keyof ActivationScope]: ActivationScope[Name] };
@@ -79,8 +79,8 @@ export class ActorCursor implements Cursor {
   #lastReadOffsets = 0;
 
   /** @throws if newer code has written to the partition. */
-  constructor(tools: KeyedTools, services: PartitionServices, partition: LedPartition, ledger: Ledger) {
-    const store = ledger.store as StoredValues;
+  constructor(tools: KeyedTools, services: PartitionServices, partition: LedPartition, offsetStore: OffsetStore) {
+    const store = offsetStore.store as StoredValues;
     const text = store.get(PARTITION_KEY);
     const stored: PartitionRecord | undefined = text === undefined ? undefined : JSON.parse(text);
     if (stored !== undefined && stored.version > tools.version) throw newerVersion(stored.version, tools.version);
@@ -88,10 +88,10 @@ export class ActorCursor implements Cursor {
     this.#tools = tools;
     this.#services = services;
     this.#partition = partition;
-    this.#ledger = ledger;
+    this.#offsetStore = offsetStore;
     this.#time = time;
     this.#record = stored ?? { steppedMs: 0, version: 1 };
-    this.offset = (this.#keepsHeld ? stored?.held?.readTo : ledger.offset) as Offset;
+    this.offset = (this.#keepsHeld ? stored?.held?.readTo : offsetStore.offset) as Offset;
     this.#committedOffset = this.offset;
     this.#replies = new KeptReplies(tools, time);
     this.#scope = {
@@ -153,12 +153,12 @@ export class ActorCursor implements Cursor {
 
   /** False after a reset of the group. The held messages are then read again like all others, or are skipped. */
   get #keepsHeld(): boolean {
-    return this.#record.held?.from === this.#ledger.offset;
+    return this.#record.held?.from === this.#offsetStore.offset;
   }
 
   async #exclusively(work: () => Promise<void>): Promise<void> {
     try {
-      await this.#ledger.exclusively(() => this.#tools.failures.within('an actor', work));
+      await this.#offsetStore.exclusively(() => this.#tools.failures.within('an actor', work));
     } catch (error) {
       this.#isIntact = false;
       void this.#scheduler.stop();
@@ -276,7 +276,7 @@ export class ActorCursor implements Cursor {
     if (changes.size > 0 || record.held || before.held || record.steppedMs !== before.steppedMs)
       changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));
     this.progress?.awaits('the commit');
-    await this.#ledger.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
+    await this.#offsetStore.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
     [this.#record, this.#committedOffset, this.#putOffAt] = [record, this.offset, undefined];
     this.#alarms.compact();
     if (hasResults) this.progress?.advanced();

@@ -17,10 +17,10 @@ import { PARTITION_KEY, type PartitionGrowth, type PartitionRecord } from '../..
 import { MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import { faultOf } from '../broker.ts';
-import type { Ledger } from '../worker/ledger.ts';
+import type { OffsetStore } from '../worker/offset-store.ts';
 import { committedMessages } from '../worker/records.ts';
 import type { Cursor } from '../worker/tailer.ts';
-import { fence } from '../worker/transaction-ledger.ts';
+import { fence } from '../worker/transactional-offset-store.ts';
 import { RecordFormat } from './record-format.ts';
 import { commitGrowth, partitionRecordOf, SplitCursor } from './split-cursor.ts';
 import type { KeyedTools } from './tools.ts';
@@ -52,7 +52,7 @@ class PausedCursor implements Cursor {
   isEnded = false;
   readonly #step: () => Promise<boolean>;
 
-  constructor({ offset }: Ledger, obstacle: string, step: () => Promise<boolean>) {
+  constructor({ offset }: OffsetStore, obstacle: string, step: () => Promise<boolean>) {
     this.offset = offset;
     this.obstacle = obstacle;
     this.#step = step;
@@ -75,39 +75,43 @@ export class Growth {
   }
 
   /**
-   * Returns the cursor for a partition whose ledger has just been opened.
+   * Returns the cursor for a partition whose offset store has just been opened.
    * @param run makes the ordinary cursor, which must route by the partitions of the given topic until it ends.
    */
-  async cursorOn(partition: LedPartition, ledger: Ledger, run: (repartition: Topic) => Cursor): Promise<Cursor> {
+  async cursorOn(
+    partition: LedPartition,
+    offsetStore: OffsetStore,
+    run: (repartition: Topic) => Cursor,
+  ): Promise<Cursor> {
     const layout = await this.#read();
     const { repartition, state, growth } = layout;
     const hasActors = partition.topic.name === repartition.name;
     const directs = hasActors && partition.index === 0;
     const count = growth?.step === 'done' ? repartition.partitions.length : growth?.to;
     const waitFor = (step: () => Promise<boolean>): Cursor =>
-      new PausedCursor(ledger, `the actors to move to ${count ?? 'more'} partitions`, step);
+      new PausedCursor(offsetStore, `the actors to move to ${count ?? 'more'} partitions`, step);
     const waitUntil = (isOver: (now: Layout) => boolean): Cursor => waitFor(async () => isOver(await this.#poll()));
 
     if (growth === undefined || isSettled(layout))
-      return directs && (await this.#begin(layout, ledger)) ? waitFor(async () => true) : run(repartition);
+      return directs && (await this.#begin(layout, offsetStore)) ? waitFor(async () => true) : run(repartition);
     if (!hasActors) return waitUntil(isSettled);
     if (!isSplitting(layout))
       return directs
-        ? waitFor(() => this.#pause(layout, growth, ledger))
+        ? waitFor(() => this.#pause(layout, growth, offsetStore))
         : waitUntil((now) => isSettled(now) || isSplitting(now));
-    const own = partitionRecordOf(this.#tools, ledger).growth;
+    const own = partitionRecordOf(this.#tools, offsetStore).growth;
     if (partition.index < growth.from && (own?.to !== growth.to || own.step === 'moving')) {
       // This node's metadata may lag behind the record.
       if (Math.min(repartition.partitions.length, state.partitions.length) < growth.to)
         return waitUntil((now) => now.repartition.partitions.length >= growth.to);
-      return new SplitCursor(this.#tools, { ...partition, topic: repartition }, state, ledger, growth);
+      return new SplitCursor(this.#tools, { ...partition, topic: repartition }, state, offsetStore, growth);
     }
-    if (directs) return this.#finishing(state, growth, ledger);
+    if (directs) return this.#finishing(state, growth, offsetStore);
     return waitUntil((now) => now.growth?.step === 'done' || now.growth?.to !== growth.to);
   }
 
   /** Returns false if the actors keep their number of partitions. */
-  async #begin({ repartition, state, growth }: Layout, ledger: Ledger): Promise<boolean> {
+  async #begin({ repartition, state, growth }: Layout, offsetStore: OffsetStore): Promise<boolean> {
     const { broker, behavior, api } = this.#tools;
     const from = repartition.partitions.length;
     const to = behavior.partitions ?? from;
@@ -122,7 +126,7 @@ export class Growth {
     if (!format.isAvailable) return refuse(format.refusal);
     await format.use();
     if (growth === undefined) {
-      await commitGrowth(this.#tools, ledger, { from, to: from, step: 'done', end: 0 });
+      await commitGrowth(this.#tools, offsetStore, { from, to: from, step: 'done', end: 0 });
       return true;
     }
     try {
@@ -138,21 +142,21 @@ export class Growth {
   }
 
   /** Takes the next of the steps that end all routing by the old number. */
-  async #pause({ repartition }: Layout, growth: PartitionGrowth, ledger: Ledger): Promise<boolean> {
+  async #pause({ repartition }: Layout, growth: PartitionGrowth, offsetStore: OffsetStore): Promise<boolean> {
     const { broker, api } = this.#tools;
     if (growth.step === 'done') {
       const [from, to] = [growth.to, repartition.partitions.length];
       // This node's metadata lags behind the record.
       if (to < from) return isSettled(await this.#poll());
       api.log.info(`the actors pause to move from ${from} to ${to} partitions`);
-      await commitGrowth(this.#tools, ledger, { ...growth, from, to, step: 'pausing' });
+      await commitGrowth(this.#tools, offsetStore, { ...growth, from, to, step: 'pausing' });
       return true;
     }
     if (repartition.partitions.length < growth.to)
       return (await this.#poll()).repartition.version !== repartition.version;
     await this.#fenceOthers(repartition);
     const end = await confirmedEnd(broker, repartition.partitions[0] as PartitionId);
-    await commitGrowth(this.#tools, ledger, { ...growth, step: 'moving', end });
+    await commitGrowth(this.#tools, offsetStore, { ...growth, step: 'moving', end });
     return true;
   }
 
@@ -171,16 +175,16 @@ export class Growth {
   }
 
   /** Waits for the other old partitions, and then ends the pause. */
-  #finishing(state: Topic, growth: PartitionGrowth, ledger: Ledger): Cursor {
+  #finishing(state: Topic, growth: PartitionGrowth, offsetStore: OffsetStore): Cursor {
     const { topics, api } = this.#tools;
     let next = 1;
-    const cursor: PausedCursor = new PausedCursor(ledger, '', async () => {
+    const cursor: PausedCursor = new PausedCursor(offsetStore, '', async () => {
       for (; next < growth.from; next++) {
         cursor.obstacle = `the actors of ${topics.repartition}/${next} to move to ${growth.to} partitions`;
         const other = await this.#growthOf(state, next);
         if (other?.to !== growth.to || other.step !== 'moved') return false;
       }
-      await commitGrowth(this.#tools, ledger, { ...growth, step: 'done' });
+      await commitGrowth(this.#tools, offsetStore, { ...growth, step: 'done' });
       api.log.info(`the actors continue on ${growth.to} partitions`);
       return true;
     });

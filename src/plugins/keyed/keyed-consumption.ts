@@ -14,9 +14,9 @@ import type { Topic } from '../../model/topic.ts';
 import { faultOf } from '../broker.ts';
 import type { PluginTools } from '../worker/consumer.ts';
 import { Consumption } from '../worker/consumption.ts';
-import type { Ledger } from '../worker/ledger.ts';
+import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Cursor } from '../worker/tailer.ts';
-import type { StoreMeter } from '../worker/transaction-ledger.ts';
+import type { StoreMeter } from '../worker/transactional-offset-store.ts';
 import type { Stall, Wait } from '../worker-protocol.ts';
 import { ActorCursor, type PartitionServices } from './actor-cursor.ts';
 import { CrashFinder } from './crash-finder.ts';
@@ -105,25 +105,32 @@ export class KeyedConsumption extends Consumption {
       this.#preparing = undefined;
     });
     await this.#preparing;
-    const ledger = await this.openLedger(partition, restartAt);
-    const { version } = partitionRecordOf(this.#tools, ledger);
+    const offsetStore = await this.openOffsetStore(partition, restartAt);
+    const { version } = partitionRecordOf(this.#tools, offsetStore);
     // The cluster's mark lacks this version after a restore, or after a crash that followed the commit.
     await this.#versions.record(version);
     if (version > this.#tools.version) throw newerVersion(version, this.#tools.version);
-    return this.#growth.cursorOn(partition, ledger, (repartition) => this.#run(partition, ledger, repartition));
+    return this.#growth.cursorOn(partition, offsetStore, (repartition) =>
+      this.#run(partition, offsetStore, repartition),
+    );
   }
 
   /** Skips the check for a move to more partitions, so it is only for a broker in memory. */
-  override cursorOn(partition: LedPartition, ledger: Ledger): Cursor {
-    return this.#run(partition, ledger);
+  override cursorOn(partition: LedPartition, offsetStore: OffsetStore): Cursor {
+    return this.#run(partition, offsetStore);
   }
 
-  #run(partition: LedPartition, ledger: Ledger, repartition?: Topic): Cursor {
+  #run(partition: LedPartition, offsetStore: OffsetStore, repartition?: Topic): Cursor {
     this.#services.watermark.topicsChanged();
     this.#measure();
     return partition.topic.name === this.#tools.topics.repartition
-      ? new ActorCursor(this.#tools, this.#services, { ...partition, topic: repartition ?? partition.topic }, ledger)
-      : new SourceCursor(this.#tools, this.#services, partition, ledger, repartition?.partitions.length);
+      ? new ActorCursor(
+          this.#tools,
+          this.#services,
+          { ...partition, topic: repartition ?? partition.topic },
+          offsetStore,
+        )
+      : new SourceCursor(this.#tools, this.#services, partition, offsetStore, repartition?.partitions.length);
   }
 
   /** A cluster that is starting cannot create topics yet, and without them no partition would be opened to try again. */

@@ -5,7 +5,7 @@ import { isReadOnly } from '../../model/mirror/link.ts';
 import { STORE_SOURCE } from '../../model/plugins.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import { DurableState } from '../worker/state.ts';
-import { STATE_SETTINGS } from '../worker/transaction-ledger.ts';
+import { STATE_SETTINGS } from '../worker/transactional-offset-store.ts';
 import type { KeyedTools } from './tools.ts';
 
 const PARTITIONS_DEFAULT = 6;

@@ -12,7 +12,7 @@ import { contentBytes } from '../../model/message.ts';
 import { UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
 import type { Topic } from '../../model/topic.ts';
 import { expect } from '../worker/definition.ts';
-import type { Ledger } from '../worker/ledger.ts';
+import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
 import { asOriginal } from '../worker/redrive.ts';
@@ -44,17 +44,23 @@ export class SourceCursor implements Cursor {
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
   readonly #partition: LedPartition;
-  readonly #ledger: Ledger;
+  readonly #offsetStore: OffsetStore;
   readonly #count: number | undefined;
 
   /** @param count the number of the actors' partitions. The cursor ends when the repartition topic has another. */
-  constructor(tools: KeyedTools, services: PartitionServices, partition: LedPartition, ledger: Ledger, count?: number) {
+  constructor(
+    tools: KeyedTools,
+    services: PartitionServices,
+    partition: LedPartition,
+    offsetStore: OffsetStore,
+    count?: number,
+  ) {
     this.#count = count;
     this.#tools = tools;
     this.#services = services;
     this.#partition = partition;
-    this.#ledger = ledger;
-    this.offset = ledger.offset;
+    this.#offsetStore = offsetStore;
+    this.offset = offsetStore.offset;
   }
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
@@ -71,12 +77,12 @@ export class SourceCursor implements Cursor {
     this.isEnded = this.#count !== undefined && this.#count !== target.partitions.length;
     if (this.isEnded) return;
     const iterator = messages[Symbol.iterator]();
-    await this.#ledger.exclusively(async () => {
+    await this.#offsetStore.exclusively(async () => {
       while (this.offset < next) {
         const { sealed, failures, end = next } = await this.#sealAnnounced(iterator, target, next);
         const letters = await new Outputs(this.#tools, target, this.#partition.index).deadLetters(failures, 'rejected');
         this.progress?.awaits(`the commit to ${topics.repartition}`);
-        await this.#ledger.commit(end, new Map(), sealed.concat(letters));
+        await this.#offsetStore.commit(end, new Map(), sealed.concat(letters));
         this.progress?.advanced();
         this.offset = end;
         api.count('dead_letters', failures.length);

@@ -18,7 +18,7 @@ import {
 } from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { Ledger } from '../worker/ledger.ts';
+import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
 import type { TimedContent } from '../worker/records.ts';
@@ -33,14 +33,14 @@ import { confirmedEnd } from './watermark.ts';
 const TRANSACTION_ENTRIES = 10_000;
 const TRANSACTION_CHARS = 2 * MIB;
 
-export function partitionRecordOf({ clock }: KeyedTools, { store }: Ledger): PartitionRecord {
+export function partitionRecordOf({ clock }: KeyedTools, { store }: OffsetStore): PartitionRecord {
   const text = store?.get(PARTITION_KEY);
   return text === undefined ? { steppedMs: 0, at: clock.now(), version: 1 } : JSON.parse(text);
 }
 
-export function commitGrowth(tools: KeyedTools, ledger: Ledger, growth: PartitionGrowth): Promise<void> {
-  const record = JSON.stringify({ ...partitionRecordOf(tools, ledger), growth });
-  return ledger.exclusively(() => ledger.commit(ledger.offset, new Map([[PARTITION_KEY, record]]), []));
+export function commitGrowth(tools: KeyedTools, offsetStore: OffsetStore, growth: PartitionGrowth): Promise<void> {
+  const record = JSON.stringify({ ...partitionRecordOf(tools, offsetStore), growth });
+  return offsetStore.exclusively(() => offsetStore.commit(offsetStore.offset, new Map([[PARTITION_KEY, record]]), []));
 }
 
 const outputTo = (target: Topic, index: number, { key, value, headers, timestamp }: TimedContent): Output => ({
@@ -68,25 +68,31 @@ export class SplitCursor implements Cursor {
   readonly #tools: KeyedTools;
   readonly #partition: LedPartition;
   readonly #state: Topic;
-  readonly #ledger: Ledger;
+  readonly #offsetStore: OffsetStore;
   readonly #store: StoredValues;
   readonly #counts: Pick<PartitionGrowth, 'from' | 'to'>;
   #record: PartitionRecord;
   /** Deleting and replacing entries does not disturb the iterator of a map. */
   #entries: Iterator<[string, string]> | undefined;
 
-  constructor(tools: KeyedTools, partition: LedPartition, state: Topic, ledger: Ledger, { from, to }: PartitionGrowth) {
+  constructor(
+    tools: KeyedTools,
+    partition: LedPartition,
+    state: Topic,
+    offsetStore: OffsetStore,
+    { from, to }: PartitionGrowth,
+  ) {
     this.#tools = tools;
     this.#partition = partition;
     this.#state = state;
-    this.#ledger = ledger;
-    this.#store = ledger.store as StoredValues;
+    this.#offsetStore = offsetStore;
+    this.#store = offsetStore.store as StoredValues;
     this.#counts = { from, to };
-    this.#record = partitionRecordOf(tools, ledger);
+    this.#record = partitionRecordOf(tools, offsetStore);
   }
 
   get offset(): Offset {
-    return this.#ledger.offset;
+    return this.#offsetStore.offset;
   }
 
   get bytesMax(): number {
@@ -95,7 +101,7 @@ export class SplitCursor implements Cursor {
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
     this.progress?.awaits(`its actors to move to ${this.#counts.to} partitions`);
-    await this.#ledger.exclusively(() => {
+    await this.#offsetStore.exclusively(() => {
       const { growth } = this.#record;
       if (growth?.to !== this.#counts.to) return this.#begin();
       if (this.offset < growth.end) return this.#moveMessages(messages, Math.min(next, growth.end) as Offset);
@@ -177,6 +183,6 @@ export class SplitCursor implements Cursor {
   }
 
   #commit(offset: Offset, changes: StoreChanges, outputs: readonly Output[]): Promise<void> {
-    return this.#ledger.commit(offset, changes.set(PARTITION_KEY, JSON.stringify(this.#record)), outputs);
+    return this.#offsetStore.commit(offset, changes.set(PARTITION_KEY, JSON.stringify(this.#record)), outputs);
   }
 }

@@ -20,7 +20,7 @@ import type { ConsumePlan } from './consume-plan.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { expect } from './definition.ts';
 import type { HandlerFailures } from './handler-failures.ts';
-import type { Ledger } from './ledger.ts';
+import type { OffsetStore } from './offset-store.ts';
 import type { Progress } from './progress.ts';
 import { type Draft, draftOf, type Output, type Publisher } from './publisher.ts';
 import { type Batch, inBatches, offsetAfter } from './records.ts';
@@ -137,7 +137,7 @@ export class ConsumerCursor implements Cursor {
   readonly #stalls: Stalls;
   readonly #partition: ReadPartition;
   readonly #isRedriven: boolean;
-  readonly #ledger: Ledger;
+  readonly #offsetStore: OffsetStore;
   /** After a batch has failed, its messages are delivered one by one, to find the one that fails. */
   #aloneUntil = 0;
   #retryAt = 0;
@@ -148,13 +148,13 @@ export class ConsumerCursor implements Cursor {
   offset: Offset;
   progress: Progress | undefined;
 
-  constructor(tools: ConsumerTools, stalls: Stalls, partition: ReadPartition, ledger: Ledger) {
+  constructor(tools: ConsumerTools, stalls: Stalls, partition: ReadPartition, offsetStore: OffsetStore) {
     this.#isRedriven = partition.source !== undefined || partition.topic.name === tools.plan.retryTopic;
     this.#tools = tools;
     this.#stalls = stalls;
     this.#partition = partition;
-    this.#ledger = ledger;
-    this.offset = ledger.offset;
+    this.#offsetStore = offsetStore;
+    this.offset = offsetStore.offset;
     this.#committedAt = tools.clock.monotonic();
     this.#endPassedStall();
     const stall = stalls.get(partition.id);
@@ -168,14 +168,14 @@ export class ConsumerCursor implements Cursor {
       this.#isRedriven || offset < this.#aloneUntil ? 1 : limit.messages;
     this.progress?.queuesFor('the other partitions of its store');
     if (clock.monotonic() >= this.#retryAt)
-      await this.#ledger.exclusively(async () => {
+      await this.#offsetStore.exclusively(async () => {
         let startedAt = clock.monotonic();
         let isFinished = true;
         for (const batch of inBatches(messages, countMax)) {
           isFinished = await this.#deliver(batch);
           if (!isFinished) break;
           const isDue = clock.monotonic() - startedAt >= TRANSACTION_MS || this.#uncommittedBytes >= TRANSACTION_BYTES;
-          if (this.#ledger.isTransactional && !isDue) continue;
+          if (this.#offsetStore.isTransactional && !isDue) continue;
           await this.#commit();
           startedAt = clock.monotonic();
         }
@@ -187,10 +187,10 @@ export class ConsumerCursor implements Cursor {
 
   async #commit(): Promise<void> {
     const now = this.#tools.clock.monotonic();
-    if (this.offset === this.#ledger.offset && now - this.#committedAt <= RECOMMIT_MS) return;
-    const hasMoved = this.offset > this.#ledger.offset;
+    if (this.offset === this.#offsetStore.offset && now - this.#committedAt <= RECOMMIT_MS) return;
+    const hasMoved = this.offset > this.#offsetStore.offset;
     this.progress?.awaits('the commit');
-    await this.#ledger.commit(this.offset, this.#changes, this.#outputs);
+    await this.#offsetStore.commit(this.offset, this.#changes, this.#outputs);
     if (hasMoved) this.progress?.advanced();
     this.#changes = new Map();
     this.#outputs = [];
@@ -290,7 +290,7 @@ export class ConsumerCursor implements Cursor {
   }
 
   #contextOf(context: ActorContext<unknown, unknown>, call: Call, batch: Batch): ConsumeContext<unknown, unknown> {
-    const { store: committed, isTransactional } = this.#ledger;
+    const { store: committed, isTransactional } = this.#offsetStore;
     const earlier = this.#changes;
     const checkOpen = (): void => {
       if (!call.isOpen)
@@ -332,7 +332,7 @@ export class ConsumerCursor implements Cursor {
     if (errors.size === 0) return;
     const { plan, broker, publisher, clock, api } = this.#tools;
     const letters = await deadLettersOf(broker, plan, errors, reason, deliveries);
-    if (this.#ledger.isTransactional)
+    if (this.#offsetStore.isTransactional)
       this.#stage(await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))));
     else await Promise.all(letters.map((letter) => publisher.publish(letter)));
     api.count('dead_letters', letters.length);

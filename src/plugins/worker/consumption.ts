@@ -1,4 +1,4 @@
-/** Connects a plugin's consumer to the partitions that this node reads for it, and to the ledgers of their progress. */
+/** Connects a plugin's consumer to the partitions that this node reads for it, and to the offset stores of their progress. */
 
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
@@ -13,12 +13,12 @@ import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools
 import { firstStartOf, noteStart, startIn } from './first-start.ts';
 import { HandlerFailures } from './handler-failures.ts';
 import { KeyOrder } from './key-order.ts';
-import { findStart, type Ledger, openGroupLedger, type StartAt } from './ledger.ts';
+import { findStart, type OffsetStore, openGroupOffsetStore, type StartAt } from './offset-store.ts';
 import { hasStorePerPartition, type ReadPartition, RedriveCursor, redrivenFor } from './redrive.ts';
 import { SinkCursor } from './sink.ts';
 import type { StoredValues } from './store.ts';
 import type { Cursor, TailedSource } from './tailer.ts';
-import { type StoreMeter, Task } from './transaction-ledger.ts';
+import { type StoreMeter, Task } from './transactional-offset-store.ts';
 
 function refuseStore(): never {
   throw new TypeError(`only consume.handle and the writers of a sink have the store; ${KEYED_ACTORS_HINT}`);
@@ -124,23 +124,23 @@ export class Consumption implements TailedSource {
   }
 
   async open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor> {
-    return this.cursorOn(partition, await this.openLedger(partition, restartAt), restartAt);
+    return this.cursorOn(partition, await this.openOffsetStore(partition, restartAt), restartAt);
   }
 
   /** @param restartAt the tailer has reported the messages before it as missed. */
-  cursorOn(partition: LedPartition, ledger: Ledger, restartAt: Offset | null = null): Cursor {
+  cursorOn(partition: LedPartition, offsetStore: OffsetStore, restartAt: Offset | null = null): Cursor {
     const { plan } = this.tools;
     const { sink } = plan;
     if (hasStorePerPartition(plan) && partition.topic.name === plan.retryTopic)
-      return new RedriveCursor(this.tools, partition, ledger);
+      return new RedriveCursor(this.tools, partition, offsetStore);
     let reported = restartAt;
     const missed = (from: Offset, to: Offset): void => {
       if (reported === null || to > reported) this.missed(partition, from, to);
       reported = null;
     };
     if (sink !== undefined)
-      return new SinkCursor(this.tools, sink, this.stalls, partition, ledger, this.#keyOrder, missed);
-    return new ConsumerCursor(this.tools, this.stalls, partition, ledger);
+      return new SinkCursor(this.tools, sink, this.stalls, partition, offsetStore, this.#keyOrder, missed);
+    return new ConsumerCursor(this.tools, this.stalls, partition, offsetStore);
   }
 
   /** Whether a partition, which any node may lead, has messages after the plugin's position. */
@@ -158,10 +158,10 @@ export class Consumption implements TailedSource {
     return isOwn || plan.from === 'begin' ? 'begin' : startIn(partition, await firstStartOf(broker, plan));
   }
 
-  protected async openLedger(partition: ReadPartition, restartAt: Offset | null): Promise<Ledger> {
+  protected async openOffsetStore(partition: ReadPartition, restartAt: Offset | null): Promise<OffsetStore> {
     const { broker, plan, publisher, worker } = this.tools;
     const from = await this.#startOf(partition);
-    if (!plan.isTransactional) return openGroupLedger(broker, { ...plan, from }, partition, restartAt);
+    if (!plan.isTransactional) return openGroupOffsetStore(broker, { ...plan, from }, partition, restartAt);
     const { source = partition } = partition;
     const key = plan.isSingleton ? null : source.id;
     const task =

@@ -5,7 +5,7 @@ import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Offset, PartitionId, Timestamp } from '../../model/ids.ts';
 import type { Broker } from '../broker.ts';
 import type { ConsumePlan } from './consume-plan.ts';
-import type { StartAt } from './ledger.ts';
+import type { StartAt } from './offset-store.ts';
 import { DurableState } from './state.ts';
 
 const ENDS_MAX = 5_000;

@@ -18,7 +18,7 @@ import type { Broker } from '../broker.ts';
 import type { ActorContext, SinkContext } from '../index.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 import { deadLettersOf } from './dead-letters.ts';
-import type { Ledger } from './ledger.ts';
+import type { OffsetStore } from './offset-store.ts';
 import { type Draft, draftOf, type Publisher } from './publisher.ts';
 import { type Batch, inBatches, offsetAfter } from './records.ts';
 import type { Cursor } from './tailer.ts';
@@ -97,22 +97,22 @@ export function redrivenFor(
 export class RedriveCursor implements Cursor {
   readonly #tools: RedriveTools;
   readonly #retryTopic: Topic;
-  readonly #ledger: Ledger;
+  readonly #offsetStore: OffsetStore;
 
-  constructor(tools: RedriveTools, { topic }: LedPartition, ledger: Ledger) {
+  constructor(tools: RedriveTools, { topic }: LedPartition, offsetStore: OffsetStore) {
     this.#tools = tools;
     this.#retryTopic = topic;
-    this.#ledger = ledger;
+    this.#offsetStore = offsetStore;
   }
 
   get offset(): Offset {
-    return this.#ledger.offset;
+    return this.#offsetStore.offset;
   }
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
-    await this.#ledger.exclusively(async () => {
+    await this.#offsetStore.exclusively(async () => {
       for (const batch of inBatches(messages, () => this.#tools.plan.batchMax)) await this.#copy(batch);
-      if (next > this.offset) await this.#ledger.commit(next, new Map(), []);
+      if (next > this.offset) await this.#offsetStore.commit(next, new Map(), []);
     });
     return 0;
   }
@@ -141,7 +141,7 @@ export class RedriveCursor implements Cursor {
     }
     for (const letter of homeless.size > 0 ? await deadLettersOf(broker, plan, homeless) : [])
       drafts.push(draftOf(letter, clock.now()));
-    await this.#ledger.commit(offsetAfter(batch), new Map(), await publisher.prepare(drafts));
+    await this.#offsetStore.commit(offsetAfter(batch), new Map(), await publisher.prepare(drafts));
     api.count('dead_letters', homeless.size);
   }
 

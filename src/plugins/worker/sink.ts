@@ -21,7 +21,7 @@ import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
 import { HELD_MS, Holds } from './holds.ts';
 import type { KeyOrder } from './key-order.ts';
-import type { Ledger } from './ledger.ts';
+import type { OffsetStore } from './offset-store.ts';
 import type { Progress } from './progress.ts';
 import { type Draft, draftOf, type Output } from './publisher.ts';
 import { committedMessages, inBatches, offsetAfter, toBuffer } from './records.ts';
@@ -83,7 +83,7 @@ export class SinkCursor implements Cursor {
   readonly #sink: Sink;
   readonly #stalls: Stalls;
   readonly #partition: LedPartition;
-  readonly #ledger: Ledger;
+  readonly #offsetStore: OffsetStore;
   readonly #holds: Holds;
   readonly #keyOrder: KeyOrder;
   readonly #missed: (from: Offset, to: Offset) => void;
@@ -95,8 +95,8 @@ export class SinkCursor implements Cursor {
   #committedAt: number;
   #failedToOpen = false;
   #isLocked = false;
-  /** The ledger cannot be used after a failed commit, whatever the writer makes of the error. */
-  #ledgerFailure: { readonly error: unknown } | undefined;
+  /** The offset store cannot be used after a failed commit, whatever the writer makes of the error. */
+  #offsetStoreFailure: { readonly error: unknown } | undefined;
   offset: Offset;
   obstacle: string | undefined;
   progress: Progress | undefined;
@@ -106,7 +106,7 @@ export class SinkCursor implements Cursor {
     sink: Sink,
     stalls: Stalls,
     partition: LedPartition,
-    ledger: Ledger,
+    offsetStore: OffsetStore,
     keyOrder: KeyOrder,
     missed: (from: Offset, to: Offset) => void,
   ) {
@@ -116,9 +116,9 @@ export class SinkCursor implements Cursor {
     this.#sink = sink;
     this.#stalls = stalls;
     this.#partition = partition;
-    this.#ledger = ledger;
+    this.#offsetStore = offsetStore;
     this.#holds = new Holds(tools.broker, tools.plan.group, partition.index);
-    this.offset = ledger.offset;
+    this.offset = offsetStore.offset;
     this.#committedAt = tools.clock.monotonic();
   }
 
@@ -134,18 +134,18 @@ export class SinkCursor implements Cursor {
       return HELD_MS;
     }
     if (clock.monotonic() >= this.#retryAt)
-      await this.#ledger.exclusively(async () => {
+      await this.#offsetStore.exclusively(async () => {
         this.obstacle = undefined;
         const session = this.#session;
         try {
           // A new writer may choose another offset, so the messages are read again.
           await (session === undefined ? this.#open() : this.#deliver(session, messages, next));
         } catch (error) {
-          // Other partitions wait for the lock, which only a new ledger frees.
-          if (this.#isLocked) this.#ledgerFailure ??= { error };
-          if (this.#ledgerFailure === undefined) await this.#backOff(error, session === undefined);
+          // Other partitions wait for the lock, which only a new offset store frees.
+          if (this.#isLocked) this.#offsetStoreFailure ??= { error };
+          if (this.#offsetStoreFailure === undefined) await this.#backOff(error, session === undefined);
         }
-        if (this.#ledgerFailure !== undefined) throw this.#ledgerFailure.error;
+        if (this.#offsetStoreFailure !== undefined) throw this.#offsetStoreFailure.error;
         await this.#holds.release();
       });
     return Math.max(0, this.#retryAt - clock.monotonic());
@@ -168,7 +168,7 @@ export class SinkCursor implements Cursor {
   async #open(): Promise<void> {
     const { broker, actor } = this.#tools;
     const { id, topic, index } = this.#partition;
-    const { offset, resetAt, store: committed } = this.#ledger;
+    const { offset, resetAt, store: committed } = this.#offsetStore;
     if (topic.name === this.#tools.plan.retryTopic) await this.#holds.takeOver();
     const find = async (at: 'begin' | 'end'): Promise<Offset> =>
       (await broker.partition<'found'>(id, { type: 'find', at })).offset;
@@ -225,7 +225,7 @@ export class SinkCursor implements Cursor {
       this.#partition.topic.name === plan.retryTopic && !worker.isBuiltIn && !isManual && writer.offset === undefined;
     const from = this.offset;
     // A writer that holds uncommitted messages must go on, because other partitions may wait for those.
-    const isOrdered = writer.keepsKeyOrder === true && readEnd > from && from <= this.#ledger.offset;
+    const isOrdered = writer.keepsKeyOrder === true && readEnd > from && from <= this.#offsetStore.offset;
     const awaitedBy = isOrdered
       ? await this.#keyOrder.awaited(this.#partition, clock.now(), writer.storedOffsets)
       : undefined;
@@ -261,7 +261,7 @@ export class SinkCursor implements Cursor {
           return writer.write([original], contextForOriginal(extended, original, given[0]));
         });
       });
-      await this.#commit(session, isManual ? this.#ledger.offset : this.offset, !isManual);
+      await this.#commit(session, isManual ? this.#offsetStore.offset : this.offset, !isManual);
       if (this.offset > (given[0]?.offset ?? from)) this.progress?.renew();
       batch = (this.offset === end && following) || [];
     } while (batch.length > 0);
@@ -278,7 +278,7 @@ export class SinkCursor implements Cursor {
     const { actor, limit, worker } = this.#tools;
     if (worker.isBuiltIn || messages === 0) return actor.beside(handler);
     const { id, topic, index } = this.#partition;
-    const place = { partition: id, place: `${topic.name}/${index}`, offset: this.#ledger.offset };
+    const place = { partition: id, place: `${topic.name}/${index}`, offset: this.#offsetStore.offset };
     const timed = async (): Promise<void> => {
       const startedAt = performance.now();
       await actor.beside(handler);
@@ -296,7 +296,7 @@ export class SinkCursor implements Cursor {
     session: Session,
     from: Offset,
   ): SinkContext<unknown, unknown> & { readonly internals: SinkInternals } {
-    const { isTransactional } = this.#ledger;
+    const { isTransactional } = this.#offsetStore;
     const next = this.offset;
     const now = context.now();
     const checkOpen = (): void => {
@@ -377,7 +377,7 @@ export class SinkCursor implements Cursor {
     if (accepted.length === 0) return;
     const planned = await claims.plan(accepted, async (topic, log) => {
       this.#isLocked = true;
-      await this.#ledger.lock?.(topic, log);
+      await this.#offsetStore.lock?.(topic, log);
     });
     if (planned === undefined) {
       if (this.#isLocked) this.#retryAt = clock.monotonic() + TARGET_WAIT_MS;
@@ -413,7 +413,7 @@ export class SinkCursor implements Cursor {
     const { broker, plan, publisher, clock, api } = this.#tools;
     const { rejected, store, planned } = session;
     session.planned = undefined;
-    const ledger = this.#ledger;
+    const offsetStore = this.#offsetStore;
     const outputs = takesChanges ? (await this.#takeOutputs(session)).concat(planned?.outputs ?? []) : [];
     const changes = new Map(takesChanges ? store?.changes : []);
     let heldBytes = 0;
@@ -421,20 +421,20 @@ export class SinkCursor implements Cursor {
     const dead = [...rejected]
       .filter(([message]) => heldBytes > REJECTED_BYTES_MAX || (takesChanges && message.offset < offset))
       .sort(([one], [other]) => one.offset - other.offset);
-    const isUnchanged = offset === ledger.offset && outputs.length + changes.size + dead.length === 0;
+    const isUnchanged = offset === offsetStore.offset && outputs.length + changes.size + dead.length === 0;
     if (isUnchanged && !this.#isLocked && clock.monotonic() - this.#committedAt <= RECOMMIT_MS) {
       if (takesChanges) this.#endStallBefore(offset);
       return [];
     }
-    const hasMoved = offset > ledger.offset;
+    const hasMoved = offset > offsetStore.offset;
     this.progress?.awaits('the commit');
     const letters = dead.length === 0 ? [] : await deadLettersOf(broker, plan, dead);
-    if (ledger.isTransactional)
+    if (offsetStore.isTransactional)
       for (const output of await publisher.prepare(letters.map((letter) => draftOf(letter, clock.now()))))
         outputs.push(output);
     else await Promise.all(letters.map((letter) => publisher.publish(letter)));
-    await ledger.commit(offset, changes, outputs, planned?.confirm).catch((error) => {
-      this.#ledgerFailure = { error };
+    await offsetStore.commit(offset, changes, outputs, planned?.confirm).catch((error) => {
+      this.#offsetStoreFailure = { error };
       throw error;
     });
     this.#isLocked = false;
@@ -471,7 +471,7 @@ export class SinkCursor implements Cursor {
     const { plan, clock, api, worker, failures } = this.#tools;
     const { id, topic, index } = this.#partition;
     await this.close();
-    this.offset = this.#ledger.offset;
+    this.offset = this.#offsetStore.offset;
     this.#failedToOpen = isOpening;
     const attempts = (this.#stalls.get(id)?.attempts ?? 0) + 1;
     const stall = { partition: id, place: `${topic.name}/${index}`, offset: this.offset, aloneUntil: 0, attempts };

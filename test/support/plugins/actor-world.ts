@@ -7,7 +7,7 @@ import { type ActorSnapshot, holdsActor, PARTITION_KEY, snapshotOf } from '../..
 import { type Ask, Broker } from '../../../src/plugins/broker.ts';
 import type { Consumption } from '../../../src/plugins/worker/consumption.ts';
 import { checkDefinition } from '../../../src/plugins/worker/definition.ts';
-import type { Ledger } from '../../../src/plugins/worker/ledger.ts';
+import type { OffsetStore } from '../../../src/plugins/worker/offset-store.ts';
 import { draftOf } from '../../../src/plugins/worker/publisher.ts';
 import { RunningPlugin } from '../../../src/plugins/worker/running-plugin.ts';
 import { applyChanges, type StoredValues } from '../../../src/plugins/worker/store.ts';
@@ -104,7 +104,8 @@ export class ActorWorld {
 
   /** Lets a partition read up to this many messages. */
   async run(partition: LedPartition, count = 1_000_000): Promise<void> {
-    const cursor = this.#cursors.get(partition.id) ?? this.#consumption.cursorOn(partition, this.#ledgerOf(partition));
+    const cursor =
+      this.#cursors.get(partition.id) ?? this.#consumption.cursorOn(partition, this.#offsetStoreOf(partition));
     this.#cursors.set(partition.id, cursor);
     const messages = this.broker.log(partition.id).slice(cursor.offset, cursor.offset + count);
     await cursor.advance(messages, id(cursor.offset + messages.length)).catch((error) => {
@@ -124,7 +125,7 @@ export class ActorWorld {
     while (this.partitions.some(hasWork));
   }
 
-  #ledgerOf({ id: log }: LedPartition): Ledger {
+  #offsetStoreOf({ id: log }: LedPartition): OffsetStore {
     const store = this.#stores.get(log) ?? new Map();
     this.#stores.set(log, store);
     return {

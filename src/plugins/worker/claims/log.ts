@@ -15,10 +15,10 @@ import { BATCH_BYTES_MAX, MIB } from '../../../model/limits.ts';
 import { textHeader } from '../../../model/properties.ts';
 import { mayExpire, type Topic, type TopicSettings } from '../../../model/topic.ts';
 import type { Broker } from '../../broker.ts';
-import type { Ledger } from '../ledger.ts';
+import type { OffsetStore } from '../offset-store.ts';
 import { type Draft, draftOf } from '../publisher.ts';
 import { committedMessages, type TimedContent, toBuffer } from '../records.ts';
-import { OPEN_TRANSACTION_WAIT_MS, STATE_SETTINGS } from '../transaction-ledger.ts';
+import { OPEN_TRANSACTION_WAIT_MS, STATE_SETTINGS } from '../transactional-offset-store.ts';
 import { ClaimChanges, idOf, placeOf, type Step, topicOf } from './changes.ts';
 import { ForeignRecords, type Review, type TargetLog } from './foreign.ts';
 import { ClaimTable, OWNER_CHARS } from './table.ts';
@@ -55,7 +55,7 @@ export interface Version<Output = OutgoingMessage> {
   onEmpty(hasClaims: boolean): void;
 }
 
-/** What the ledger must commit next. */
+/** What the offset store must commit next. */
 export interface Plan extends Pick<Review, 'confirm'> {
   readonly versions: readonly {
     /** Its records and claims. */
@@ -131,7 +131,7 @@ export class ClaimLog {
   }
 
   /** Returns undefined if the claims or the targets have not all been read yet. The outputs must have their partitions. */
-  async plan(versions: readonly Version<Draft>[], lock: NonNullable<Ledger['lock']>): Promise<Plan | undefined> {
+  async plan(versions: readonly Version<Draft>[], lock: NonNullable<OffsetStore['lock']>): Promise<Plan | undefined> {
     const state = await this.#open([...(await this.#keyedTopics()).values()]);
     const known = await this.#catchUp(state, CALL_MS_MAX);
     if (known === undefined) return undefined;

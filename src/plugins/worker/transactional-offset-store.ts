@@ -20,7 +20,7 @@ import { STORE_SOURCE } from '../../model/plugins.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import type { Broker } from '../broker.ts';
 import { type ConsumePlan, stateTopicOf } from './consume-plan.ts';
-import { findStart, type Ledger, type StartAt } from './ledger.ts';
+import { findStart, type OffsetStore, type StartAt } from './offset-store.ts';
 import type { Output, Publisher } from './publisher.ts';
 import { buildBatch, committedMessages, runsOf, type TimedContent } from './records.ts';
 import { applyChanges, type StoreChanges, type StoredValues } from './store.ts';
@@ -40,8 +40,8 @@ const NO_WRITER: Writer = { producer: -1, epoch: -1 };
 /** The time from opening the transactional id to the first error. */
 interface Session {
   writer: Writer;
-  /** The latest ledger of each partition. An earlier one may hold messages that the latest has committed. */
-  readonly ledgers: Map<PartitionId, Ledger>;
+  /** The latest offset store of each partition. An earlier one may hold messages that the latest has committed. */
+  readonly offsetStores: Map<PartitionId, OffsetStore>;
 }
 
 interface State {
@@ -96,21 +96,21 @@ export class Task {
     return this.#state?.values;
   }
 
-  open(partition: LedPartition, from: StartAt, restartAt: Offset | null): Promise<Ledger> {
+  open(partition: LedPartition, from: StartAt, restartAt: Offset | null): Promise<OffsetStore> {
     const { broker, plan } = this.#tools;
     return this.#inTurn(async () => {
       // While keyed actors gain partitions, other tasks fence this one and write to its store.
       if (plan.actors !== undefined) this.#session = null;
       const session = this.#session ?? (await this.#openSession(this.#source));
       const start = await findStart(broker, { ...plan, from }, partition, restartAt);
-      const ledger = {
+      const offsetStore = {
         offset: start.offset,
         resetAt: start.resetAt,
         store: this.#state?.values,
         isTransactional: true,
         exclusively: (work: () => Promise<void>): Promise<void> =>
           this.#inTurn(async () => {
-            if (this.#session !== session || session.ledgers.get(partition.id) !== ledger)
+            if (this.#session !== session || session.offsetStores.get(partition.id) !== offsetStore)
               throw new CallboardError('UNAVAILABLE', 'its transactional id was opened again');
             await work();
           }),
@@ -129,13 +129,13 @@ export class Task {
           this.#session = null;
           await this.#commit(session, partition, offset, changes, outputs, confirm);
           this.#session = session;
-          ledger.offset = offset;
-          ledger.resetAt = undefined;
+          offsetStore.offset = offset;
+          offsetStore.resetAt = undefined;
         },
       };
-      session.ledgers.set(partition.id, ledger);
-      if (!start.isCommitted) await ledger.commit(start.offset, new Map(), []);
-      return ledger;
+      session.offsetStores.set(partition.id, offsetStore);
+      if (!start.isCommitted) await offsetStore.commit(start.offset, new Map(), []);
+      return offsetStore;
     });
   }
 
@@ -152,7 +152,7 @@ export class Task {
     const writer = await fence(this.#tools, partition);
     const index = this.#tools.plan.isSingleton ? 0 : partition.index;
     if (topic !== null) await this.#restore(topic, topic.partitions[index] as PartitionId);
-    this.#session = { writer, ledgers: new Map() };
+    this.#session = { writer, offsetStores: new Map() };
     return this.#session;
   }
 

@@ -8,19 +8,19 @@ import type { Broker } from '../broker.ts';
 import type { Output } from './publisher.ts';
 import type { StoreChanges, StoredValues } from './store.ts';
 
-/** After an error, a new ledger must be opened. */
-export interface Ledger {
+/** After an error, a new offset store must be opened. */
+export interface OffsetStore {
   /** The committed offset. */
   readonly offset: Offset;
   /** When an operator set that offset, unless the consumer has committed since. */
   readonly resetAt?: number | undefined;
   /** The committed values, if the consumer has a store. */
   readonly store: StoredValues | undefined;
-  /** Only a transactional ledger takes changes and outputs. */
+  /** Only a transactional offset store takes changes and outputs. */
   readonly isTransactional: boolean;
   /** Partitions that share a store take turns. */
   exclusively(work: () => Promise<void>): Promise<void>;
-  /** Of a transactional ledger: waits for the transactions that have locked the log earlier. The next commit unlocks it. */
+  /** Of a transactional offset store: waits for the transactions that have locked the log earlier. The next commit unlocks it. */
   lock?(topic: Topic, log: PartitionId): Promise<void>;
   /** @param confirm called when the outputs are in their logs. If it throws, they are not committed. */
   commit(
@@ -51,14 +51,14 @@ export async function findStart(
   return { offset: (await broker.partition<'found'>(id, { type: 'find', at })).offset, isCommitted: false };
 }
 
-export async function openGroupLedger(
+export async function openGroupOffsetStore(
   broker: Broker,
   plan: Reading,
   partition: LedPartition,
   restartAt: Offset | null,
-): Promise<Ledger> {
+): Promise<OffsetStore> {
   const start = await findStart(broker, plan, partition, restartAt);
-  const ledger = {
+  const offsetStore = {
     offset: start.offset,
     store: undefined,
     isTransactional: false,
@@ -67,9 +67,9 @@ export async function openGroupLedger(
       const offsets = [{ topic: partition.topic.id, partition: partition.index, offset }];
       const { parts } = await broker.group({ call: 'commit', group: plan.group, member: '', epoch: -1, offsets });
       if (parts[0]?.fault) throw CallboardError.from(parts[0].fault);
-      ledger.offset = offset;
+      offsetStore.offset = offset;
     },
   };
-  if (!start.isCommitted) await ledger.commit(start.offset);
-  return ledger;
+  if (!start.isCommitted) await offsetStore.commit(start.offset);
+  return offsetStore;
 }
