@@ -194,9 +194,9 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     outOfHeap: (shard) => guard.ranOut(shard),
     failed,
   });
-  const createConnectors: CreateConnectors = async (roster, services) => {
+  const createConnectors: CreateConnectors = async (pluginList, services) => {
     const { ConnectorHost } = await import('./services/connectors/host/connector-host.ts');
-    return new ConnectorHost(settings, options.connectorFile, roster, services);
+    return new ConnectorHost(settings, options.connectorFile, pluginList, services);
   };
   const plugins = new PluginService(settings, system, logger, createConnectors, options.connectorFile);
   const security = new NodeSecurity(settings, system, logger);

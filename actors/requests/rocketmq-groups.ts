@@ -17,7 +17,7 @@ import { deleteGroupLimits } from './group-limits.ts';
 import { groupCall } from './groups.ts';
 import { queueCall } from './queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, redirection, refuse } from './request-context.ts';
-import { listPopQueues, listRosters, membersOf, type PopQueue, PROTOCOL } from './rocketmq-members.ts';
+import { listMembers, listPopQueues, membersOf, type PopQueue, PROTOCOL } from './rocketmq-members.ts';
 
 type RequestOf<Call> = Extract<GroupRequest, { readonly call: Call }>;
 type Change = RequestOf<'resetGroup' | 'deleteGroup' | 'dropOffsets' | 'commitOffsets'>;
@@ -55,7 +55,7 @@ function lookUp(context: RequestContext, group: string, then: (found: RocketmqGr
 function list(context: RequestContext, request: RequestOf<'groups'>, done: Done): void {
   groupCall(context, request, (reply, holds) => {
     if (reply?.call !== 'groups') return done(reply, holds);
-    listRosters(context, 'consumer', (rosters) =>
+    listMembers(context, 'consumer', (memberLists) =>
       listPopQueues(context, undefined, (queues) => {
         const groups = new Map<string, GroupSummary>(reply.groups.map((summary) => [summary.group, summary]));
         const add = (group: string, members: number): void => {
@@ -63,7 +63,7 @@ function list(context: RequestContext, request: RequestOf<'groups'>, done: Done)
           const state = members > 0 ? 'stable' : 'empty';
           groups.set(group, { group, state, members, kind: 'classic', protocolType: PROTOCOL });
         };
-        for (const [group, { length }] of rosters.ok ? rosters.value : [])
+        for (const [group, { length }] of memberLists.ok ? memberLists.value : [])
           if (!groups.get(group)?.members) add(group, length);
         for (const { queue } of orNone(queues)) if (!groups.has(queue.name)) add(queue.name, 0);
         done({ ...reply, groups: [...groups.values()].sort((a, b) => (a.group < b.group ? -1 : 1)) }, holds);

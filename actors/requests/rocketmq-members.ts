@@ -27,7 +27,7 @@ function list(
 }
 
 /** The members of all consumer or producer groups, by group. */
-export function listRosters(
+export function listMembers(
   context: RequestContext,
   role: 'consumer' | 'producer',
   then: (groups: Result<Map<string, Member[]>>) => void,
@@ -47,10 +47,10 @@ export function listRosters(
 }
 
 export function membersOf(context: RequestContext, group: string, then: (members: Result<Member[]>) => void): void {
-  const roster = `consumer:${group}` as const;
-  const log = coordinatorOfScope(roster);
+  const memberList = `consumer:${group}` as const;
+  const log = coordinatorOfScope(memberList);
   if (!queueLogsInUse(context.metadata).includes(log)) then(ok([]));
-  else list(context, log, { type: 'list', roster }, then);
+  else list(context, log, { type: 'list', roster: memberList }, then);
 }
 
 export const isPopReport = (report: QueueReport): report is PopQueue => isPopQueue(report.queue, report.settings);

@@ -3,8 +3,11 @@ import type { Address } from '../../runtime/actor.ts';
 import type { PublishedMessage } from '../../src/model/message.ts';
 import type { Topic } from '../../src/model/topic.ts';
 
-/** A consumer group, a producer group, a client that waits for replies, or the connections that pop or pull for a group. */
-export type Roster = `${'consumer' | 'producer' | 'requester' | 'pop' | 'pull'}:${string}`;
+/**
+ * A consumer group, a producer group, a client that waits for replies, or the connections that pop or pull for a group.
+ * Messages between nodes and stored notes call a member list a `roster`, as older nodes expect.
+ */
+export type MemberListName = `${'consumer' | 'producer' | 'requester' | 'pop' | 'pull'}:${string}`;
 
 export interface Subscription {
   readonly topic: string;
@@ -27,8 +30,8 @@ export interface Member {
   /** Unix ms. */
   readonly joinedAt?: number;
   readonly renewedAt?: number;
-  /** Set only in a list of several rosters. */
-  readonly roster?: Roster;
+  /** Set only in a response about several member lists. */
+  readonly roster?: MemberListName;
   readonly consumer?: {
     readonly consumeType?: string;
     readonly messageModel?: string;
@@ -40,12 +43,12 @@ export interface Member {
 /** Clients send a heartbeat every 30 s. */
 export const SESSION_MS = 120_000;
 
-export type RegistryCommand = { readonly roster: Roster } & (
+export type RegistryCommand = { readonly roster: MemberListName } & (
   | { readonly type: 'join'; readonly member: Member }
   | { readonly type: 'leave'; readonly clientId: string }
-  /** With `isPrefix`, lists all of the coordinator's rosters whose names start with `roster`. */
+  /** With `isPrefix`, lists all of the coordinator's member lists whose names start with `roster`. */
   | { readonly type: 'list'; readonly isPrefix?: true }
-  /** The frame goes to the members' clients. For a `pull` roster it is instead the JSON of the positions after a reset. */
+  /** The frame goes to the members' clients. For a `pull` member list it is instead the JSON of the positions after a reset. */
   | { readonly type: 'push'; readonly frame: Uint8Array }
   | { readonly type: 'lock' | 'unlock'; readonly clientId: string; readonly queues: readonly string[] }
 );
@@ -62,11 +65,11 @@ export interface RegistryResults {
   unlock: string[];
 }
 
-/** Sent to the connections of a roster. */
+/** Sent to the connections of a member list. */
 export type RegistryNotice =
-  | { readonly type: 'rosterChanged'; readonly roster: Roster; readonly newest?: readonly Subscription[] }
+  | { readonly type: 'rosterChanged'; readonly roster: MemberListName; readonly newest?: readonly Subscription[] }
   /** Nodes of earlier releases omit `roster`. */
-  | { readonly type: 'rosterPush'; readonly roster?: Roster; readonly frame: Uint8Array };
+  | { readonly type: 'rosterPush'; readonly roster?: MemberListName; readonly frame: Uint8Array };
 
 /** What an administrator asks of one consumer. */
 export type ClientQuestion = { readonly group: string; readonly clientId: string } & (

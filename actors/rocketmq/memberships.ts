@@ -4,13 +4,13 @@ import type { Result } from '../../src/model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../src/model/limits.ts';
 import { invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import { type Task, wait } from '../messaging/task.ts';
-import { listRosters } from '../requests/rocketmq-members.ts';
+import { listMembers } from '../requests/rocketmq-members.ts';
 import {
   type Member,
+  type MemberListName,
   type RegistryCommand,
   type RegistryNotice,
   type RegistryResults,
-  type Roster,
   SESSION_MS,
   type Subscription,
 } from './contract.ts';
@@ -23,7 +23,7 @@ const REJOIN_MS = 250;
 const RENEW_MS = 30_000;
 
 export interface Membership {
-  readonly roster: Roster;
+  readonly memberList: MemberListName;
   readonly member: Member;
   /** Unix ms. */
   readonly renewedAt: number;
@@ -54,13 +54,13 @@ export function* askRegistry<C extends RegistryCommand>(
 /** The members of all consumer or producer groups, by group. */
 export function* allMembers(session: SessionServices, role: 'consumer' | 'producer'): Task<Map<string, Member[]>> {
   const { requestContext } = session.connection;
-  return unwrap(yield* wait<Result<Map<string, Member[]>>>((then) => listRosters(requestContext, role, then)));
+  return unwrap(yield* wait<Result<Map<string, Member[]>>>((then) => listMembers(requestContext, role, then)));
 }
 
 export class Memberships {
   readonly #session: SessionServices;
   /** Several gRPC clients may share a connection. The latest to renew its membership comes last. */
-  readonly #joined = new Map<Roster, Membership[]>();
+  readonly #joined = new Map<MemberListName, Membership[]>();
   #count = 0;
   #rejoinScheduled = false;
 
@@ -68,28 +68,28 @@ export class Memberships {
     this.#session = session;
   }
 
-  get rosters(): Roster[] {
+  get memberLists(): MemberListName[] {
     return [...this.#joined.keys()];
   }
 
-  get(roster: Roster, clientId?: string): Membership | undefined {
-    const all = this.#joined.get(roster);
+  get(memberList: MemberListName, clientId?: string): Membership | undefined {
+    const all = this.#joined.get(memberList);
     return clientId === undefined ? all?.at(-1) : all?.find(({ member }) => member.clientId === clientId);
   }
 
-  *join(roster: Roster, given: Member): Task {
+  *join(memberList: MemberListName, given: Member): Task {
     const { context } = this.#session.connection;
     const now = context.now();
     if (this.#count >= MEMBERSHIPS_MAX) this.#forgetExpired();
-    const known = this.get(roster, given.clientId);
+    const known = this.get(memberList, given.clientId);
     const member = keepingTimes({ ...given, connection: context.self, renewedAt: now }, known?.member, now);
     const bytes = 2 * JSON.stringify(member).length;
     if (known === undefined && this.#count >= MEMBERSHIPS_MAX)
       throw invalid(`a connection may join at most ${MEMBERSHIPS_MAX} groups`);
     if (!this.#session.reserve(bytes)) throw new RocketmqError('busy', 'there is no memory for more subscriptions');
     if (known !== undefined) this.#forget(known);
-    const membership = { roster, member, bytes, renewedAt: now, newest: known?.newest ?? [] };
-    this.#joined.set(roster, [...(this.#joined.get(roster) ?? []), membership]);
+    const membership = { memberList, member, bytes, renewedAt: now, newest: known?.newest ?? [] };
+    this.#joined.set(memberList, [...(this.#joined.get(memberList) ?? []), membership]);
     this.#count++;
     yield* this.#register(membership);
   }
@@ -101,27 +101,27 @@ export class Memberships {
   }
 
   /** For requests that name no client. Asks the registry only if the filter has changed or the membership is due for renewal. */
-  *joinAsConnection(roster: Roster, user: string, subscription?: Subscription): Task {
+  *joinAsConnection(memberList: MemberListName, user: string, subscription?: Subscription): Task {
     const { context, socket } = this.#session.connection;
-    const known = this.get(roster);
+    const known = this.get(memberList);
     const isSame = known?.member.consumer?.subscriptions[0]?.subString === subscription?.subString;
     if (known !== undefined && isSame && context.now() - known.renewedAt <= RENEW_MS) return;
     const member = { clientId: this.connectionId, clientAddr: socket.remote, user };
-    yield* this.join(roster, subscription ? { ...member, consumer: { subscriptions: [subscription] } } : member);
+    yield* this.join(memberList, subscription ? { ...member, consumer: { subscriptions: [subscription] } } : member);
   }
 
   /** Without a client id, all of the connection's clients leave. */
-  *leave(roster: Roster, clientId?: string): Task {
-    const leaving = (this.#joined.get(roster) ?? []).filter(
+  *leave(memberList: MemberListName, clientId?: string): Task {
+    const leaving = (this.#joined.get(memberList) ?? []).filter(
       ({ member }) => (clientId ?? member.clientId) === member.clientId,
     );
     for (const membership of leaving) this.#forget(membership);
     for (const { member } of leaving)
-      yield* askRegistry(this.#session, { type: 'leave', roster, clientId: member.clientId });
+      yield* askRegistry(this.#session, { type: 'leave', roster: memberList, clientId: member.clientId });
   }
 
-  leaveAll(matches: (roster: Roster) => boolean = () => true): void {
-    for (const roster of this.rosters.filter(matches)) run(this.leave(roster));
+  leaveAll(matches: (memberList: MemberListName) => boolean = () => true): void {
+    for (const memberList of this.memberLists.filter(matches)) run(this.leave(memberList));
   }
 
   /** Observes the connection's messages without consuming them. */
@@ -137,11 +137,11 @@ export class Memberships {
   }
 
   #forget(membership: Membership): void {
-    const all = this.#joined.get(membership.roster) ?? [];
+    const all = this.#joined.get(membership.memberList) ?? [];
     const others = all.filter((other) => other !== membership);
     if (others.length === all.length) return;
-    if (others.length === 0) this.#joined.delete(membership.roster);
-    else this.#joined.set(membership.roster, others);
+    if (others.length === 0) this.#joined.delete(membership.memberList);
+    else this.#joined.set(membership.memberList, others);
     this.#count--;
     this.#session.release(membership.bytes);
   }
@@ -153,9 +153,9 @@ export class Memberships {
   }
 
   *#register(membership: Membership): Task {
-    const { roster, member } = membership;
+    const { memberList, member } = membership;
     try {
-      membership.newest = (yield* askRegistry(this.#session, { type: 'join', roster, member })) ?? [];
+      membership.newest = (yield* askRegistry(this.#session, { type: 'join', roster: memberList, member })) ?? [];
     } catch (error) {
       if (error instanceof RocketmqError && error.kind === 'unavailable') this.scheduleRejoin();
       else this.#forget(membership);

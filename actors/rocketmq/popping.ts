@@ -270,10 +270,10 @@ function* catchUp(caller: Caller, pop: Pop, state: Consumed): Task {
 
 /** Returns the filter that applies, which is the newest among the connections that pop the topic for the group. */
 function* announce({ session, principal }: Caller, { group, topic, filter }: Pop): Task<string> {
-  const roster = `pop:${group} ${topic.id}` as const;
+  const memberList = `pop:${group} ${topic.id}` as const;
   const subscription = { topic: topic.name, expressionType: 'SQL92', subString: filter, subVersion: 0 };
-  yield* session.memberships.joinAsConnection(roster, principal.user, subscription);
-  return session.memberships.get(roster)?.newest[0]?.subString ?? filter;
+  yield* session.memberships.joinAsConnection(memberList, principal.user, subscription);
+  return session.memberships.get(memberList)?.newest[0]?.subString ?? filter;
 }
 
 function* takeReady(

@@ -12,9 +12,9 @@ import { GROUP_MEMBERS_MAX } from '../../src/model/limits.ts';
 import type { ExtensionHost, QueueExtension } from '../queue-coordinator/extension.ts';
 import {
   type Member,
+  type MemberListName,
   type RegistryCommand,
   type RegistryNotice,
-  type Roster,
   SESSION_MS,
   type Subscription,
 } from './contract.ts';
@@ -29,7 +29,7 @@ interface Registration {
   readonly until: number;
 }
 
-type MemberNote = Omit<Registration, 'until'> & { readonly roster: Roster };
+type MemberNote = Omit<Registration, 'until'> & { readonly roster: MemberListName };
 
 /** Clients renew locks every 20 s and trust them for 30 s. */
 const LOCK_MS = 60_000;
@@ -82,9 +82,9 @@ function newestOfDisputed(registrations: Iterable<Registration>): Subscription[]
 
 export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryCommand> {
   readonly #host: ExtensionHost;
-  readonly #rosters = new Map<Roster, Map<string, Registration>>();
-  /** Only rosters whose members disagree have an entry. */
-  readonly #newest = new Map<Roster, readonly Subscription[]>();
+  readonly #memberLists = new Map<MemberListName, Map<string, Registration>>();
+  /** Only member lists whose members disagree have an entry. */
+  readonly #newest = new Map<MemberListName, readonly Subscription[]>();
   readonly #locks = new Map<string, LockRecord>();
   /** Its margin lets clients register and lock again after a failover. */
   readonly #charge: HeapCharge;
@@ -112,62 +112,69 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
   }
 
   /** A group that found some of its members missing would rebalance, and consume messages again. */
-  *handOver(): Generator<MemberNote | Roster> {
-    for (const [roster, members] of this.#rosters) {
-      for (const { member, connection, bytes } of members.values()) yield { roster, member, connection, bytes };
-      if (this.#newest.has(roster)) yield roster;
+  *handOver(): Generator<MemberNote | MemberListName> {
+    for (const [memberList, members] of this.#memberLists) {
+      for (const { member, connection, bytes } of members.values())
+        yield { roster: memberList, member, connection, bytes };
+      if (this.#newest.has(memberList)) yield memberList;
     }
   }
 
-  /** A roster by itself follows its members if their filters differ. */
-  takeOver(note: MemberNote | Roster): void {
+  /** A member list by itself follows its members if their filters differ. */
+  takeOver(note: MemberNote | MemberListName): void {
     if (typeof note === 'string') {
-      this.#newest.set(note, newestOfDisputed(this.#rosters.get(note)?.values() ?? []));
+      this.#newest.set(note, newestOfDisputed(this.#memberLists.get(note)?.values() ?? []));
       return;
     }
     const { context } = this.#host;
-    const { roster, member, bytes } = note;
+    const { roster: memberList, member, bytes } = note;
     const connection = onNode(context.node, note.connection);
     const registration = { member, connection, bytes, until: context.monotonic() + SESSION_MS };
-    this.#rosters.set(roster, (this.#rosters.get(roster) ?? new Map()).set(member.clientId, registration));
+    this.#memberLists.set(
+      memberList,
+      (this.#memberLists.get(memberList) ?? new Map()).set(member.clientId, registration),
+    );
     this.#charge.add(bytes);
     this.#host.context.watch(connection);
     this.#scheduleSweep();
   }
 
   command(command: RegistryCommand, from: Address, respond: (result: Result<unknown>) => void): void {
-    const { roster } = command;
-    const members = this.#rosters.get(roster);
+    const { roster: memberList } = command;
+    const members = this.#memberLists.get(memberList);
     switch (command.type) {
       case 'join':
-        respond(this.#join(roster, command.member, from));
+        respond(this.#join(memberList, command.member, from));
         break;
       case 'leave':
-        if (members?.get(command.clientId)?.connection.name === from.name) this.#remove(roster, command.clientId);
+        if (members?.get(command.clientId)?.connection.name === from.name) this.#remove(memberList, command.clientId);
         respond(ok(null));
         break;
       case 'list':
         respond(
-          ok(command.isPrefix ? this.#listAll(roster) : [...(members?.values() ?? [])].map(({ member }) => member)),
+          ok(command.isPrefix ? this.#listAll(memberList) : [...(members?.values() ?? [])].map(({ member }) => member)),
         );
         break;
       case 'push':
-        this.#notify(roster, { type: 'rosterPush', roster, frame: command.frame });
+        this.#notify(memberList, { type: 'rosterPush', roster: memberList, frame: command.frame });
         respond(ok(members?.size ?? 0));
         break;
       default: {
         const until = command.type === 'lock' ? this.#host.context.now() + LOCK_MS : 0;
-        const granted = command.queues.filter((queue) => this.#lock([`${roster} ${queue}`, command.clientId, until]));
+        const granted = command.queues.filter((queue) =>
+          this.#lock([`${memberList} ${queue}`, command.clientId, until]),
+        );
         this.#host.whenCommitted(() => respond(ok(granted)));
-        if (until === 0 && granted.length > 0) this.#changed(roster);
+        if (until === 0 && granted.length > 0) this.#changed(memberList);
       }
     }
     this.#scheduleSweep();
   }
 
   *occupiedGroups(): Generator<string> {
-    for (const roster of this.#rosters.keys())
-      if (roster.startsWith('consumer:') || roster.startsWith('pop:')) yield roster.slice(roster.indexOf(':') + 1);
+    for (const memberList of this.#memberLists.keys())
+      if (memberList.startsWith('consumer:') || memberList.startsWith('pop:'))
+        yield memberList.slice(memberList.indexOf(':') + 1);
   }
 
   down({ name }: Address): void {
@@ -175,37 +182,37 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
   }
 
   /** Omits the filters, which can be large. */
-  #listAll(prefix: Roster): Member[] {
+  #listAll(prefix: MemberListName): Member[] {
     const listed: Member[] = [];
-    for (const [roster, members] of this.#rosters)
-      for (const { member } of roster.startsWith(prefix) ? members.values() : []) {
+    for (const [memberList, members] of this.#memberLists)
+      for (const { member } of memberList.startsWith(prefix) ? members.values() : []) {
         const subscriptions = member.consumer?.subscriptions.map((one) => ({ ...one, subString: '' }));
-        listed.push({ ...member, roster, ...(subscriptions && { consumer: { subscriptions } }) });
+        listed.push({ ...member, roster: memberList, ...(subscriptions && { consumer: { subscriptions } }) });
       }
     return listed;
   }
 
-  #join(roster: Roster, given: Member, connection: Address): Result<readonly Subscription[]> {
-    const members = this.#rosters.get(roster) ?? new Map<string, Registration>();
+  #join(memberList: MemberListName, given: Member, connection: Address): Result<readonly Subscription[]> {
+    const members = this.#memberLists.get(memberList) ?? new Map<string, Registration>();
     const known = members.get(given.clientId);
     const member = keepingTimes(given, known?.member, this.#host.context.now());
     const bytes =
       MEMBER_BYTES +
       SUBSCRIPTION_BYTES * (member.consumer?.subscriptions.length ?? 0) +
-      2 * (roster.length + JSON.stringify(member).length);
+      2 * (memberList.length + JSON.stringify(member).length);
     const growth = bytes - (known?.bytes ?? 0);
     if (!this.#charge.mayGrow(growth))
       return { ok: false, fault: this.#host.refusal('another member or subscription') };
     if (known === undefined && members.size >= GROUP_MEMBERS_MAX)
-      return failed('GROUP_FULL', `${roster} has ${members.size} members`);
+      return failed('GROUP_FULL', `${memberList} has ${members.size} members`);
     if (known !== undefined && known.member.user !== member.user && known.connection.name !== connection.name)
       return failed('ACCESS_DENIED', `another user is connected as ${member.clientId}`);
     members.set(member.clientId, { member, connection, bytes, until: this.#host.context.monotonic() + SESSION_MS });
-    this.#rosters.set(roster, members);
+    this.#memberLists.set(memberList, members);
     this.#charge.add(growth);
     this.#host.context.watch(connection);
-    if (known === undefined || filtersOf(known.member) !== filtersOf(member)) this.#changed(roster);
-    return ok(this.#newest.get(roster) ?? []);
+    if (known === undefined || filtersOf(known.member) !== filtersOf(member)) this.#changed(memberList);
+    return ok(this.#newest.get(memberList) ?? []);
   }
 
   /** A lock that seems to last much too long was taken before a step back of the clock. */
@@ -230,37 +237,37 @@ export class RocketmqRegistry implements QueueExtension<LockRecord, RegistryComm
     return fits;
   }
 
-  #remove(roster: Roster, clientId: string): void {
-    const members = this.#rosters.get(roster);
+  #remove(memberList: MemberListName, clientId: string): void {
+    const members = this.#memberLists.get(memberList);
     const registration = members?.get(clientId);
-    assert(members !== undefined && registration !== undefined, 'only a member can be removed from a roster');
+    assert(members !== undefined && registration !== undefined, 'only a member can be removed from a member list');
     this.#charge.add(-registration.bytes);
     members.delete(clientId);
-    if (members.size === 0) this.#rosters.delete(roster);
-    this.#changed(roster);
+    if (members.size === 0) this.#memberLists.delete(memberList);
+    this.#changed(memberList);
   }
 
   #removeWhere(matches: (registration: Registration) => boolean): void {
-    for (const [roster, members] of this.#rosters)
-      for (const [clientId, registration] of members) if (matches(registration)) this.#remove(roster, clientId);
+    for (const [memberList, members] of this.#memberLists)
+      for (const [clientId, registration] of members) if (matches(registration)) this.#remove(memberList, clientId);
   }
 
-  #changed(roster: Roster): void {
-    if (!roster.startsWith('consumer:') && !roster.startsWith('pop:')) return;
-    const newest = newestOfDisputed(this.#rosters.get(roster)?.values() ?? []);
-    const wasDisputed = this.#newest.delete(roster);
-    if (newest.length > 0) this.#newest.set(roster, newest);
-    if (roster.startsWith('consumer:') || wasDisputed || newest.length > 0)
-      this.#notify(roster, { type: 'rosterChanged', roster, newest });
+  #changed(memberList: MemberListName): void {
+    if (!memberList.startsWith('consumer:') && !memberList.startsWith('pop:')) return;
+    const newest = newestOfDisputed(this.#memberLists.get(memberList)?.values() ?? []);
+    const wasDisputed = this.#newest.delete(memberList);
+    if (newest.length > 0) this.#newest.set(memberList, newest);
+    if (memberList.startsWith('consumer:') || wasDisputed || newest.length > 0)
+      this.#notify(memberList, { type: 'rosterChanged', roster: memberList, newest });
   }
 
-  #notify(roster: Roster, notice: RegistryNotice): void {
-    for (const { connection } of this.#rosters.get(roster)?.values() ?? [])
+  #notify(memberList: MemberListName, notice: RegistryNotice): void {
+    for (const { connection } of this.#memberLists.get(memberList)?.values() ?? [])
       this.#host.context.reply(connection, notice);
   }
 
   #scheduleSweep(): void {
-    if (this.#sweeping || this.#rosters.size + this.#locks.size === 0) return;
+    if (this.#sweeping || this.#memberLists.size + this.#locks.size === 0) return;
     const { context } = this.#host;
     this.#sweeping = true;
     this.#host.after(SWEEP_MS, () => {

@@ -18,7 +18,7 @@ const SESSION_MS = 12_000;
 const REBALANCE_MS = 30_000;
 const CONSUMER = 'consumer';
 
-export type Roster = JoinGroupResponse['members'];
+export type MemberListName = JoinGroupResponse['members'];
 /** The partitions assigned to each member, in member order. */
 export type Shares = readonly (readonly PartitionHistory[])[];
 
@@ -76,7 +76,7 @@ export class ClassicMember extends KafkaMember {
   }
 
   /** Computes a round-robin assignment as the leader. */
-  protected assign(members: Roster): Shares {
+  protected assign(members: MemberListName): Shares {
     return members.map((_, index) => this.places.filter((_place, at) => at % members.length === index));
   }
 
@@ -177,7 +177,7 @@ export class ClassicMember extends KafkaMember {
 }
 
 /** Encodes the assignments for SyncGroup. */
-function written(members: Roster, shares: Shares): { memberId: string; assignment: Uint8Array }[] {
+function written(members: MemberListName, shares: Shares): { memberId: string; assignment: Uint8Array }[] {
   return members.map(({ memberId }, index) => ({
     memberId,
     assignment: writeAssignment(byTopic(shares[index] ?? [])),

@@ -4,7 +4,7 @@
  */
 import { parseSubscription } from '../../src/protocols/kafka/subscription.ts';
 import type { PartitionHistory } from './checker.ts';
-import { ClassicMember, type Roster, type Shares, subscriptionTo } from './classic-member.ts';
+import { ClassicMember, type MemberListName, type Shares, subscriptionTo } from './classic-member.ts';
 
 export class CooperativeMember extends ClassicMember {
   protected override get protocolName(): string {
@@ -20,7 +20,7 @@ export class CooperativeMember extends ClassicMember {
   }
 
   /** A partition that moves stays unassigned until its owner has revoked it. */
-  protected override assign(members: Roster): Shares {
+  protected override assign(members: MemberListName): Shares {
     const held = members.map(({ metadata }) => parseSubscription('consumer', metadata).owned ?? []);
     const isHeld = (by: number, { topic: { name }, partition }: PartitionHistory): boolean =>
       held[by]?.some(({ topic, partitions }) => topic === name && partitions.includes(partition)) === true;

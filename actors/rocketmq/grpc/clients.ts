@@ -15,7 +15,7 @@ import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { ClientAnswers } from '../client-answers.ts';
-import type { ClientAnswer, ClientQuestion, Member, Roster } from '../contract.ts';
+import type { ClientAnswer, ClientQuestion, Member, MemberListName } from '../contract.ts';
 import { allSettled, attempt } from '../outcomes.ts';
 import { remember, type Session } from '../session.ts';
 import type { TelemetryStream } from './telemetry.ts';
@@ -75,10 +75,10 @@ export class GrpcClients {
   *heartbeat(caller: Caller, identity: Identity, { group, clientType }: GrpcRequest<'Heartbeat'>): Task {
     const { memberships } = this.#session;
     const joins: Task[] = [];
-    for (const roster of memberships.rosters) {
-      const known = memberships.get(roster, identity.clientId);
+    for (const memberList of memberships.memberLists) {
+      const known = memberships.get(memberList, identity.clientId);
       if (known !== undefined && caller.now - known.renewedAt >= RENEW_MS)
-        joins.push(this.#join(caller, roster, identity, known.member.consumer));
+        joins.push(this.#join(caller, memberList, identity, known.member.consumer));
     }
     // After a lost connection, the heartbeats may resume long before the settings are sent again.
     const name = group?.name ? groupOf(group) : '';
@@ -94,7 +94,7 @@ export class GrpcClients {
   *leave({ clientId }: Identity): Task {
     const { memberships } = this.#session;
     this.#clients.delete(clientId);
-    for (const roster of memberships.rosters) yield* attempt(memberships.leave(roster, clientId));
+    for (const memberList of memberships.memberLists) yield* attempt(memberships.leave(memberList, clientId));
   }
 
   /** Takes the client's answer, if the command is one. */
@@ -137,10 +137,15 @@ export class GrpcClients {
    * Membership only informs administrators, so a failure does not affect the client. The joins of a request must start
    * together, or a later one could follow the client's termination.
    */
-  *#join(caller: Caller, roster: Roster, { clientId, language }: Identity, consumer?: Member['consumer']): Task {
+  *#join(
+    caller: Caller,
+    memberList: MemberListName,
+    { clientId, language }: Identity,
+    consumer?: Member['consumer'],
+  ): Task {
     if (clientId === '') return;
     yield* attempt(
-      this.#session.memberships.join(roster, {
+      this.#session.memberships.join(memberList, {
         clientId,
         clientAddr: this.#session.connection.socket.remote,
         language: languageOf(language === 'GOLANG' ? 'GO' : language),

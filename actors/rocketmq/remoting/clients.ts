@@ -72,7 +72,9 @@ export function* unregister({ fields, peer }: Exchange): Task<Outgoing> {
     else {
       peer.popper.abandon((pop) => pop.group === group);
       peer.resets.forgetGroup(group);
-      peer.memberships.leaveAll((roster) => roster === `pull:${group}` || roster.startsWith(`pop:${group} `));
+      peer.memberships.leaveAll(
+        (memberList) => memberList === `pull:${group}` || memberList.startsWith(`pop:${group} `),
+      );
     }
     yield* peer.memberships.leave(`${role}:${group}`);
   }

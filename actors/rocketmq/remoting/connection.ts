@@ -18,7 +18,7 @@ import { bufferOf } from '../../../src/protocols/rocketmq/reader.ts';
 import type { PushHandler } from '../../connection/push-connection.ts';
 import type { Task } from '../../messaging/task.ts';
 import { Caller } from '../caller.ts';
-import type { AskClient, RegistryNotice, Roster } from '../contract.ts';
+import type { AskClient, MemberListName, RegistryNotice } from '../contract.ts';
 import type { Session } from '../session.ts';
 import { Rebalances } from './failover.ts';
 import { HANDLERS } from './handlers.ts';
@@ -124,13 +124,13 @@ export class RemotingConnection implements PushHandler {
   }
 
   inspect(): object {
-    return { user: this.user, groups: this.#peer.memberships.rosters };
+    return { user: this.user, groups: this.#peer.memberships.memberLists };
   }
 
   /** A reply needs no right, but the requester's login may have been revoked since its request. */
-  #forward(frame: Uint8Array, roster: Roster | undefined): void {
-    if (roster?.startsWith('requester:')) {
-      const user = this.#peer.memberships.get(roster)?.member.user;
+  #forward(frame: Uint8Array, memberList: MemberListName | undefined): void {
+    if (memberList?.startsWith('requester:')) {
+      const user = this.#peer.memberships.get(memberList)?.member.user;
       if (user === undefined || !this.#session.hasValidLogin(user)) return;
     }
     this.#peer.push(frame);

@@ -14,7 +14,7 @@ import type { NodeId } from '../../../src/model/ids.ts';
 import { BROKER_NAME, groupOfRetryTopic, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
-import type { Roster } from '../contract.ts';
+import type { MemberListName } from '../contract.ts';
 import { askRegistry } from '../memberships.ts';
 import { attempt, run } from '../outcomes.ts';
 import { positionsOf } from '../positions.ts';
@@ -92,7 +92,7 @@ export function* spareBrokers(
 export class Rebalances {
   readonly #peer: Peer;
   /** How many more times each group is told to rebalance. */
-  readonly #repeats = new Map<Roster, number>();
+  readonly #repeats = new Map<MemberListName, number>();
   /** Monotonic ms. */
   #quietUntil = 0;
   /** The nodes that were reachable at the last check. Null until the checks begin. */
@@ -102,15 +102,15 @@ export class Rebalances {
     this.#peer = peer;
   }
 
-  membersChanged(roster: Roster): void {
-    this.#request(roster, this.#peer.session.connection.requestContext.metadata.clustered ? REPEATS : 1);
+  membersChanged(memberList: MemberListName): void {
+    this.#request(memberList, this.#peer.session.connection.requestContext.metadata.clustered ? REPEATS : 1);
   }
 
   /** Call after each request. Only consumers and requesters depend on their registration. */
   watchNodes(): void {
     const { memberships, connection } = this.#peer.session;
     if (this.#nodes !== null || !connection.requestContext.metadata.clustered) return;
-    if (memberships.rosters.some((roster) => /^(consumer|requester):/.test(roster))) run(this.#pollNodes());
+    if (memberships.memberLists.some((memberList) => /^(consumer|requester):/.test(memberList))) run(this.#pollNodes());
   }
 
   /** An actor's watches are kept by name, so it cannot watch the same actor on each node instead. */
@@ -130,30 +130,31 @@ export class Rebalances {
     this.#quietUntil = connection.context.monotonic() + CLOSE_HANDLED_MS;
     // The registry may know the client by its connection to the lost node.
     memberships.scheduleRejoin();
-    for (const roster of memberships.rosters) if (roster.startsWith('consumer:')) this.#request(roster, REPEATS);
+    for (const memberList of memberships.memberLists)
+      if (memberList.startsWith('consumer:')) this.#request(memberList, REPEATS);
   }
 
-  #request(roster: Roster, times: number): void {
-    const left = this.#repeats.get(roster);
-    this.#repeats.set(roster, Math.max(left ?? 0, times));
-    if (left === undefined) run(this.#repeat(roster));
+  #request(memberList: MemberListName, times: number): void {
+    const left = this.#repeats.get(memberList);
+    this.#repeats.set(memberList, Math.max(left ?? 0, times));
+    if (left === undefined) run(this.#repeat(memberList));
   }
 
-  *#repeat(roster: Roster): Task {
+  *#repeat(memberList: MemberListName): Task {
     const { session } = this.#peer;
-    const fields = { consumerGroup: wireName(roster.replace('consumer:', '')) };
-    while (this.#repeats.get(roster)) {
+    const fields = { consumerGroup: wireName(memberList.replace('consumer:', '')) };
+    while (this.#repeats.get(memberList)) {
       this.#checkNodes();
-      const left = this.#repeats.get(roster) ?? 0;
+      const left = this.#repeats.get(memberList) ?? 0;
       const quietMs = this.#quietUntil - session.connection.context.monotonic();
       if (quietMs > 0) {
         yield* session.sleep(Math.ceil(quietMs));
         continue;
       }
-      this.#repeats.set(roster, left - 1);
+      this.#repeats.set(memberList, left - 1);
       this.#peer.push(oneWayFrame({ code: TO_CLIENT.consumersChanged, fields }));
       if (left > 1) yield* session.sleep(REPEAT_MS);
     }
-    this.#repeats.delete(roster);
+    this.#repeats.delete(memberList);
   }
 }

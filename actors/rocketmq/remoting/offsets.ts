@@ -190,8 +190,8 @@ export function* consumeStats({ fields, caller, peer }: Exchange): Task<Outgoing
 /** For a group without positions: whether it has been configured, or has a consumer. */
 function* isKnown({ session }: Caller, group: string): Task<boolean> {
   if (session.connection.requestContext.metadata.documents.get(GROUP_DOCUMENTS, group) !== undefined) return true;
-  for (const roster of [`consumer:${group}`, `pull:${group}`] as const)
-    if ((yield* askRegistry(session, { type: 'list', roster })).length > 0) return true;
+  for (const memberList of [`consumer:${group}`, `pull:${group}`] as const)
+    if ((yield* askRegistry(session, { type: 'list', roster: memberList })).length > 0) return true;
   return false;
 }
 

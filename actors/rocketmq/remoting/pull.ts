@@ -34,8 +34,8 @@ const response = (code: number, nextBeginOffset: number, { begin, end }: Pick<Pa
 
 /** Push consumers send their filters in heartbeats. The errors make them wait for the next one. */
 function* filterOf({ fields, command, caller, peer }: Exchange, group: string, topic: Topic): Task<Filter> {
-  const roster = `consumer:${group}` as const;
-  const { member, newest = [] } = peer.memberships.get(roster) ?? {};
+  const memberList = `consumer:${group}` as const;
+  const { member, newest = [] } = peer.memberships.get(memberList) ?? {};
   const consumer = member?.consumer;
   const type = fields.text('expressionType', 'TAG');
   if (consumer?.messageModel === 'BROADCASTING' && !groupConfig(caller, group).consumeBroadcastEnable)
@@ -45,7 +45,7 @@ function* filterOf({ fields, command, caller, peer }: Exchange, group: string, t
   // The client's heartbeats may have gone to another node, or through an earlier connection.
   const subscriptions =
     consumer?.subscriptions ??
-    (yield* askRegistry(caller.session, { type: 'list', roster }))
+    (yield* askRegistry(caller.session, { type: 'list', roster: memberList }))
       .flatMap((other) => other.consumer?.subscriptions ?? [])
       .sort((a, b) => (b.since ?? 0) - (a.since ?? 0));
   const [known, winner] = [subscriptions, newest].map((list) => list.find((one) => one.topic === topic.name));

@@ -14,20 +14,20 @@ import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';
 import { askNodes, type ChangePlan, changeEverywhere, invalid, type Step, takeStep } from './changes.ts';
 import type { HostServices } from './instance.ts';
-import { RELOADS, type Roster } from './roster.ts';
+import { type PluginList, RELOADS } from './plugin-list.ts';
 import { loadInstance } from './supervisor.ts';
 
 export class PluginAdministration {
-  readonly #roster: Roster;
+  readonly #pluginList: PluginList;
   readonly #services: HostServices;
   readonly #broker: Broker;
   /** Serializes the changes that this node coordinates. */
   #changing: Promise<unknown> = Promise.resolve();
 
-  constructor(roster: Roster, services: HostServices) {
-    this.#roster = roster;
+  constructor(pluginList: PluginList, services: HostServices) {
+    this.#pluginList = pluginList;
     this.#services = services;
-    this.#broker = roster.broker;
+    this.#broker = pluginList.broker;
   }
 
   manage(call: ManageCall): Promise<Result<unknown>> {
@@ -127,7 +127,7 @@ export class PluginAdministration {
     if (!stored) await this.#writeDisabled(name, false);
     const added: AddedPlugin = {
       ...{ file: basename(file), manifest },
-      ...(await this.#roster.options.seal(name, options)),
+      ...(await this.#pluginList.options.seal(name, options)),
       ...{ addedAt: stored?.addedAt ?? now, changedAt: now },
     };
     const write = { key: name, json: JSON.stringify(added), ifVersion };
@@ -147,7 +147,7 @@ export class PluginAdministration {
 
   async #storeManifest(name: string): Promise<void> {
     const { stored, version: ifVersion } = await this.#readAdded(name);
-    const manifest = this.#roster.named(name)?.manifest;
+    const manifest = this.#pluginList.named(name)?.manifest;
     if (stored && manifest)
       await this.#broker.writeDocuments(ADDED_PLUGINS, [
         { key: name, json: JSON.stringify({ ...stored, manifest }), ifVersion },
@@ -170,19 +170,22 @@ export class PluginAdministration {
 
   async #applyHere(step: Step): Promise<unknown[]> {
     const { action, name, file = '', options = '{}', version = 0, change } = step;
-    const roster = this.#roster;
-    if (change !== undefined) return takeStep(roster, step, change);
+    const pluginList = this.#pluginList;
+    if (change !== undefined) return takeStep(pluginList, step, change);
     if (action === 'check') {
-      const [instance, manifest] = await loadInstance(roster.sourceOf(file, JSON.parse(options), true), this.#services);
+      const [instance, manifest] = await loadInstance(
+        pluginList.sourceOf(file, JSON.parse(options), true),
+        this.#services,
+      );
       instance.kill('it was only checked');
       return [manifest];
     }
     if (action === 'list' || action === 'names') {
-      await roster.reach((await this.#broker.readDocuments(ADDED_PLUGINS, roster.addedVersion)).version);
-      return action === 'names' ? roster.names : roster.all.map(({ status }) => status);
+      await pluginList.reach((await this.#broker.readDocuments(ADDED_PLUGINS, pluginList.addedVersion)).version);
+      return action === 'names' ? pluginList.names : pluginList.all.map(({ status }) => status);
     }
-    await roster.reach(version);
-    const plugin = roster.named(name);
+    await pluginList.reach(version);
+    const plugin = pluginList.named(name);
     if (plugin === undefined) return [];
     if (action === 'reload') await plugin.reload();
     else if (action === 'add' || action === 'remove') await plugin.settled();

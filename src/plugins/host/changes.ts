@@ -13,7 +13,7 @@ import type { NodeId } from '../../model/ids.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
-import type { Roster } from './roster.ts';
+import type { PluginList } from './plugin-list.ts';
 
 export type Step = Omit<ManageCall, 'kind' | 'local'>;
 
@@ -87,21 +87,21 @@ export async function changeEverywhere(
 }
 
 /** This node's part of a step. */
-export async function takeStep(roster: Roster, step: Step, change: PluginChange): Promise<unknown[]> {
+export async function takeStep(pluginList: PluginList, step: Step, change: PluginChange): Promise<unknown[]> {
   const { action, name, file, options = '{}', version = 0 } = step;
   if (action === 'prepare') {
-    const subject = file === undefined ? roster.named(name) : roster.sourceOf(file, JSON.parse(options), true);
-    return subject ? [{ node: roster.broker.node, manifest: await roster.prepare(change, subject) }] : [];
+    const subject = file === undefined ? pluginList.named(name) : pluginList.sourceOf(file, JSON.parse(options), true);
+    return subject ? [{ node: pluginList.broker.node, manifest: await pluginList.prepare(change, subject) }] : [];
   }
-  const trial = roster.trial?.id === change.id ? roster.trial : undefined;
+  const trial = pluginList.trial?.id === change.id ? pluginList.trial : undefined;
   if (action === 'try') {
     if (trial === undefined) throw new Error('the node has restarted, or another change has begun');
     await trial.start();
     return [];
   }
   trial?.decide(action === 'commit');
-  await roster.reach(version);
-  const plugin = roster.named(name) ?? trial?.plugin;
+  await pluginList.reach(version);
+  const plugin = pluginList.named(name) ?? trial?.plugin;
   await plugin?.settled();
   return plugin ? [plugin.status] : [];
 }

@@ -3,14 +3,14 @@ import type { Logger } from '../../../runtime/ports.ts';
 import { ACTOR_CODE, type ActorCode, type NodeCode } from '../../model/actor-code.ts';
 import { ADDED_PLUGINS } from '../../model/plugins.ts';
 import { faultOf } from '../broker.ts';
-import type { Roster } from './roster.ts';
+import type { PluginList } from './plugin-list.ts';
 
 /** A restore of the metadata can replace the report, so it is also compared while nothing changes here. */
 const CHECK_MS = 10_000;
 const RETRY_MS = 500;
 
 export class CodeReport {
-  readonly #roster: Roster;
+  readonly #pluginList: PluginList;
   readonly #logger: Logger;
   /** This node's code at the last update. */
   #checked = '';
@@ -18,8 +18,8 @@ export class CodeReport {
   #isUpdating = false;
   #isStarted = false;
 
-  constructor(roster: Roster, logger: Logger) {
-    this.#roster = roster;
+  constructor(pluginList: PluginList, logger: Logger) {
+    this.#pluginList = pluginList;
     this.#logger = logger;
   }
 
@@ -31,7 +31,7 @@ export class CodeReport {
 
   /** Called every second, and when a plugin has changed. */
   check(): void {
-    if (!this.#isStarted || this.#isUpdating || this.#roster.isStopped) return;
+    if (!this.#isStarted || this.#isUpdating || this.#pluginList.isStopped) return;
     const own = JSON.stringify(this.#codeOf({}));
     if (own === this.#checked && performance.now() < this.#checkAt) return;
     this.#checked = own;
@@ -52,19 +52,19 @@ export class CodeReport {
   };
 
   async #update(): Promise<void> {
-    const roster = this.#roster;
-    const { broker } = roster;
-    await roster.reach((await broker.readDocuments(ADDED_PLUGINS, roster.addedVersion)).version);
+    const pluginList = this.#pluginList;
+    const { broker } = pluginList;
+    await pluginList.reach((await broker.readDocuments(ADDED_PLUGINS, pluginList.addedVersion)).version);
     const key = String(broker.node);
     const stored = (await broker.readDocuments(ACTOR_CODE)).documents.find((one) => one.key === key)?.json ?? '{}';
     const json = JSON.stringify(this.#codeOf(JSON.parse(stored)));
-    if (json === stored || roster.isStopped) return;
+    if (json === stored || pluginList.isStopped) return;
     await broker.writeDocuments(ACTOR_CODE, [{ key, json: json === '{}' ? null : json }]);
   }
 
   /** @param before applies to the plugins that have not loaded yet. */
   #codeOf(before: NodeCode): NodeCode {
-    const entries = this.#roster.all.flatMap(({ manifest, hasLoaded, isDown }): [string, ActorCode][] => {
+    const entries = this.#pluginList.all.flatMap(({ manifest, hasLoaded, isDown }): [string, ActorCode][] => {
       const { name, declaration, actorVersion = 1 } = manifest;
       if (declaration?.kind !== 'actors') return [];
       const version = hasLoaded ? actorVersion : (before[name]?.version ?? actorVersion);

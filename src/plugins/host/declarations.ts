@@ -19,7 +19,7 @@ import type { NodeId } from '../../model/ids.ts';
 import { ADDED_PLUGINS, PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/plugins.ts';
 import { warnOfStores } from '../unused-stores.ts';
 import { askNodes } from './changes.ts';
-import type { Roster } from './roster.ts';
+import type { PluginList } from './plugin-list.ts';
 
 const CHECK_MS = 30_000;
 const RETRY_MS = 1_000;
@@ -37,7 +37,7 @@ const isSame = ({ changedAt: _, ...stored }: StoredDeclaration, wanted: Declarat
   JSON.stringify(stored) === JSON.stringify(wanted);
 
 export class Declarations {
-  readonly #roster: Roster;
+  readonly #pluginList: PluginList;
   readonly #logger: Logger;
   /** This node's declarations at the last update. */
   #checked = '';
@@ -46,8 +46,8 @@ export class Declarations {
   #pending = 0;
   #isStarted = false;
 
-  constructor(roster: Roster, logger: Logger) {
-    this.#roster = roster;
+  constructor(pluginList: PluginList, logger: Logger) {
+    this.#pluginList = pluginList;
     this.#logger = logger;
   }
 
@@ -86,22 +86,22 @@ export class Declarations {
   }
 
   get #own(): string {
-    return JSON.stringify([this.#roster.names, [...this.#roster.declarations]]);
+    return JSON.stringify([this.#pluginList.names, [...this.#pluginList.declarations]]);
   }
 
   async #update(): Promise<void> {
-    const roster = this.#roster;
-    const { broker } = roster;
-    await roster.reach((await broker.readDocuments(ADDED_PLUGINS, roster.addedVersion)).version);
+    const pluginList = this.#pluginList;
+    const { broker } = pluginList;
+    await pluginList.reach((await broker.readDocuments(ADDED_PLUGINS, pluginList.addedVersion)).version);
     const topics = (await broker.topics()).map(({ name }) => name);
     const entries = await this.#read(topics);
-    if (roster.isStopped) return;
-    for (const [plugin, declaration] of roster.declarations) {
+    if (pluginList.isStopped) return;
+    for (const [plugin, declaration] of pluginList.declarations) {
       const entry = entries.get(plugin);
       if (entry === undefined || entry.version === 0 || !isSame(entry.declaration, declaration))
         await this.#write(plugin, { ...declaration, changedAt: brokerNow() }, entry?.version ?? 0);
     }
-    const absent = [...entries].filter(([plugin]) => !roster.names.includes(plugin));
+    const absent = [...entries].filter(([plugin]) => !pluginList.names.includes(plugin));
     const isAnyInDoubt = absent.some(([, { declaration }]) => !declaration.isRemoved);
     const { names, isComplete } = isAnyInDoubt ? await this.#askNodes() : { names: [], isComplete: true };
     for (const [plugin, entry] of absent.filter(([plugin]) => !names.some((name) => name === plugin))) {
@@ -113,7 +113,7 @@ export class Declarations {
 
   /** Adds the components that have last run on an earlier release, which wrote no declarations. */
   async #read(topics: readonly string[]): Promise<Map<string, Entry>> {
-    const { broker } = this.#roster;
+    const { broker } = this.#pluginList;
     const entries = new Map<string, Entry>();
     const presume = (plugin: string, reads: readonly string[]): void => {
       entries.set(plugin, { declaration: { ...presumeDeclaration(plugin, reads), changedAt: 0 }, version: 0 });
@@ -131,7 +131,7 @@ export class Declarations {
 
   /** The plugins of the live nodes, and whether those are all nodes. */
   async #askNodes(): Promise<{ names: string[]; isComplete: boolean }> {
-    const { broker } = this.#roster;
+    const { broker } = this.#pluginList;
     const live = await broker.gateway<NodeId[]>({ type: 'liveNodes' });
     const all = await broker.gateway<NodeId[]>({ type: 'allNodes' });
     const names = await askNodes<string>(broker, live, { action: 'names', name: '' });
@@ -140,7 +140,7 @@ export class Declarations {
 
   /** Marks a component as removed, and forgets it once it has left nothing behind. */
   async #retire(plugin: string, { declaration, version }: Entry, topics: readonly string[]): Promise<void> {
-    const { broker } = this.#roster;
+    const { broker } = this.#pluginList;
     const group = groupOfPlugin(plugin);
     if (!declaration.isRemoved) {
       await this.#write(plugin, { ...declaration, changedAt: brokerNow(), isRemoved: true }, version);
@@ -158,6 +158,6 @@ export class Declarations {
 
   #write(key: string, declaration: StoredDeclaration | null, ifVersion: number): Promise<unknown> {
     const json = declaration && JSON.stringify(declaration);
-    return this.#roster.broker.writeDocuments(DECLARATIONS, [{ key, json, ifVersion }]);
+    return this.#pluginList.broker.writeDocuments(DECLARATIONS, [{ key, json, ifVersion }]);
   }
 }

@@ -29,15 +29,15 @@ import { CodeReport } from './code-report.ts';
 import { ConsumedTotal } from './consumed-total.ts';
 import { Declarations } from './declarations.ts';
 import type { HostServices } from './instance.ts';
+import { PluginList } from './plugin-list.ts';
 import { Remainders, remainderOf } from './remainders.ts';
-import { Roster } from './roster.ts';
 import { PluginSupervisor } from './supervisor.ts';
 import { watchPlugins } from './watcher.ts';
 
 const STOPPING = { result: failed('SHUTTING_DOWN', 'the node is stopping') };
 const DECLARING_ACTIONS = ['add', 'remove', 'reload', 'enable', 'resume'];
 
-/** Runs the node's connectors, as plugins that it attaches to the roster. */
+/** Runs the node's connectors, as plugins that it attaches to the plugin list. */
 export interface Connectors {
   /** @throws if a connector is invalid. */
   load(): Promise<void>;
@@ -47,14 +47,14 @@ export interface Connectors {
   stop(): void;
 }
 /** Called when connectors are first needed, so that other nodes do not load their code. */
-export type CreateConnectors = (roster: Roster, services: HostServices) => Promise<Connectors>;
+export type CreateConnectors = (pluginList: PluginList, services: HostServices) => Promise<Connectors>;
 
 export class PluginHost {
   readonly #services: HostServices;
   readonly #batchBytesMax: number;
   #remainders: Remainders;
   readonly #consumed = new ConsumedTotal();
-  readonly #roster: Roster;
+  readonly #pluginList: PluginList;
   readonly #hooks: HookTable;
   readonly #administration: PluginAdministration;
   readonly #declarations: Declarations;
@@ -71,20 +71,20 @@ export class PluginHost {
     this.#batchBytesMax = Math.floor(settings['plugin.memory'] * BATCH_MEMORY_SHARE);
     this.#remainders = new Remainders(this.#batchBytesMax);
     this.#hooks = hooks;
-    this.#roster = new Roster(settings, this.#services, () => {
+    this.#pluginList = new PluginList(settings, this.#services, () => {
       this.#publishHooks();
       this.#declarations.check();
       this.#codeReport?.check();
     });
-    this.#administration = new PluginAdministration(this.#roster, this.#services);
-    this.#declarations = new Declarations(this.#roster, logger);
-    this.#codeReport = isClustered(settings) ? new CodeReport(this.#roster, logger) : undefined;
+    this.#administration = new PluginAdministration(this.#pluginList, this.#services);
+    this.#declarations = new Declarations(this.#pluginList, logger);
+    this.#codeReport = isClustered(settings) ? new CodeReport(this.#pluginList, logger) : undefined;
     this.#createConnectors = createConnectors;
-    if (settings['plugin.watch']) void watchPlugins(this.#roster, this.#administration, logger);
+    if (settings['plugin.watch']) void watchPlugins(this.#pluginList, this.#administration, logger);
   }
 
   connectors(): Promise<Connectors> {
-    this.#loadingConnectors ??= this.#createConnectors(this.#roster, this.#services).then((connectors) => {
+    this.#loadingConnectors ??= this.#createConnectors(this.#pluginList, this.#services).then((connectors) => {
       this.#connectors = connectors;
       return connectors;
     });
@@ -96,25 +96,25 @@ export class PluginHost {
   }
 
   get hasPlugins(): boolean {
-    return this.#roster.all.length + this.#roster.attached.size > 0;
+    return this.#pluginList.all.length + this.#pluginList.attached.size > 0;
   }
 
   /** Loads the plugins of the settings. The caller must call {@link stop} even if this throws. */
   async load(): Promise<void> {
-    await this.#roster.loadConfigured();
+    await this.#pluginList.loadConfigured();
     this.#publishHooks();
   }
 
   /** Call once the shards are running. Further calls have no effect. */
   start(): void {
-    this.#roster.follow();
+    this.#pluginList.follow();
     this.#declarations.start();
     this.#codeReport?.start();
   }
 
   async stop(): Promise<void> {
     this.#connectors?.stop();
-    await this.#roster.stop();
+    await this.#pluginList.stop();
     // The validator stops last, because a plugin's `stop` handler may publish.
     this.#stopping = true;
     await Promise.allSettled([this.#loadingValidator]);
@@ -165,7 +165,7 @@ export class PluginHost {
   report(): PluginReport {
     this.#declarations.check();
     this.#codeReport?.check();
-    const plugins = this.#roster.all.concat(this.#validator ?? []);
+    const plugins = this.#pluginList.all.concat(this.#validator ?? []);
     const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed }): Sample[] => [
       ['plugin_up', [status.name], Number(status.state === 'running')],
       ['plugin_failing', [status.name], Number(isFailing)],
@@ -174,8 +174,8 @@ export class PluginHost {
       ['plugin_bypassed_batches', [status.name], bypassed],
       ...metrics.map(({ name, kind, value }): Sample => [`plugin_${kind}`, [status.name, name], value]),
     ]);
-    const actors = [...plugins, ...this.#roster.attached].map(({ actor }) => actor);
-    for (const { lastInstance } of [...plugins, ...this.#roster.attached]) this.#consumed.add(lastInstance);
+    const actors = [...plugins, ...this.#pluginList.attached].map(({ actor }) => actor);
+    for (const { lastInstance } of [...plugins, ...this.#pluginList.attached]) this.#consumed.add(lastInstance);
     return { samples: [...samples, ...this.#consumed.samples, ...(this.#connectors?.samples() ?? [])], actors };
   }
 
@@ -189,11 +189,11 @@ export class PluginHost {
   }
 
   get #running(): PluginSupervisor[] {
-    return [...this.#roster.all, ...this.#roster.attached];
+    return [...this.#pluginList.all, ...this.#pluginList.attached];
   }
 
   get #enabled(): PluginSupervisor[] {
-    return this.#roster.all.filter(({ state }) => state !== 'disabled');
+    return this.#pluginList.all.filter(({ state }) => state !== 'disabled');
   }
 
   #publishHooks(): void {
@@ -205,12 +205,16 @@ export class PluginHost {
       intercepts: interceptors.map(({ intercepts }) => intercepts),
       guardMoves: interceptors.map(({ guardMoves }) => guardMoves === true),
       events: manifests.some(({ events }) => events),
-      addedVersion: this.#roster.addedVersion,
+      addedVersion: this.#pluginList.addedVersion,
     });
   }
 
   #loadValidator(): Promise<PluginSupervisor> {
-    this.#loadingValidator ??= PluginSupervisor.load(this.#roster.sourceOf(null), this.#services, () => undefined).then(
+    this.#loadingValidator ??= PluginSupervisor.load(
+      this.#pluginList.sourceOf(null),
+      this.#services,
+      () => undefined,
+    ).then(
       (validator) => {
         this.#validator = validator;
         void validator.setEnabled(true);
@@ -251,8 +255,8 @@ export class PluginHost {
   async #intercept(call: InterceptCall, original: Uint8Array): Promise<PluginOutcome> {
     const expiresAt = machineMs() + (call.timeoutMs ?? Number.POSITIVE_INFINITY);
     if (call.addedVersion !== undefined) {
-      await this.#roster.reach(call.addedVersion);
-      if (this.#roster.addedVersion < call.addedVersion) return STOPPING;
+      await this.#pluginList.reach(call.addedVersion);
+      if (this.#pluginList.addedVersion < call.addedVersion) return STOPPING;
     }
     const remainders = this.#remainders;
     const known = call.remainder === 'resent' ? remainders.take(call, original) : undefined;

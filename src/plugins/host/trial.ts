@@ -19,7 +19,7 @@ export class Trial {
   #isStarted = false;
   #isCommitted: boolean | undefined;
 
-  /** @param isNew the plugin is not in the roster yet. */
+  /** @param isNew the plugin is not in the plugin list yet. */
   constructor(change: PluginChange, plugin: PluginSupervisor, candidate: Candidate, isNew: boolean, broker: Broker) {
     this.id = change.id;
     this.plugin = plugin;
@@ -46,7 +46,7 @@ export class Trial {
     return this.#isCommitted;
   }
 
-  /** If the coordinator has stored the change after all, the roster applies it. */
+  /** If the coordinator has stored the change after all, the plugin list applies it. */
   async #abortWithout(coordinator: NodeId, broker: Broker): Promise<void> {
     for (let checks = 0; checks < CHECKS_MAX; checks++) {
       await setTimeout(CHECK_MS, undefined, { ref: false });

@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { setTimeout } from 'node:timers/promises';
 import type { Logger } from '../../../runtime/ports.ts';
 import type { PluginAdministration } from './administration.ts';
-import type { Roster } from './roster.ts';
+import type { PluginList } from './plugin-list.ts';
 import type { PluginSupervisor } from './supervisor.ts';
 
 const POLL_MS = 250;
@@ -21,11 +21,15 @@ async function changesOf({ filesRead }: PluginSupervisor): Promise<string> {
   return changes;
 }
 
-export async function watchPlugins(roster: Roster, administration: PluginAdministration, log: Logger): Promise<void> {
+export async function watchPlugins(
+  pluginList: PluginList,
+  administration: PluginAdministration,
+  log: Logger,
+): Promise<void> {
   const seen = new WeakMap<PluginSupervisor, string>();
   const refused = new WeakMap<PluginSupervisor, string>();
-  while (!roster.isStopped) {
-    for (const plugin of roster.all.filter(({ state }) => state === 'running' || state === 'restarting')) {
+  while (!pluginList.isStopped) {
+    for (const plugin of pluginList.all.filter(({ state }) => state === 'running' || state === 'restarting')) {
       const [before, changes] = [seen.get(plugin), await changesOf(plugin)];
       seen.set(plugin, changes);
       if (changes !== before) refused.delete(plugin);

@@ -143,7 +143,7 @@ export class Member {
   generation = -1;
   protocol = '';
   /** The member list received as leader. */
-  roster: readonly string[] = [];
+  memberList: readonly string[] = [];
   skips = false;
   assignment: string | null = null;
   /** JoinGroup has completed and SyncGroup is due. */
@@ -184,7 +184,7 @@ export class Member {
       assignment: text.encode(`${member}@${this.generation}`),
       places: [],
     });
-    world.sync({ ...this.here(), assignments: this.skips ? [] : this.roster.map(give) }, (response) => {
+    world.sync({ ...this.here(), assignments: this.skips ? [] : this.memberList.map(give) }, (response) => {
       if ('synced' in response) {
         // Ignore a response for a member id that this client has since discarded.
         if (this.id !== incoming) return;
@@ -215,8 +215,8 @@ export class Member {
     this.generation = joined.generation;
     this.protocol = joined.protocol;
     this.skips = joined.skip;
-    this.roster = joined.members.map(({ member }) => member);
-    const leads = joined.leader === joined.member ? `, leads ${this.roster.join(' ')}` : '';
+    this.memberList = joined.members.map(({ member }) => member);
+    const leads = joined.leader === joined.member ? `, leads ${this.memberList.join(' ')}` : '';
     this.heard.push(`is ${this.id} in ${this.generation} by ${this.protocol}${leads}${this.skips ? ', as it is' : ''}`);
   }
 

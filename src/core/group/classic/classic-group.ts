@@ -226,7 +226,7 @@ export class ClassicGroup {
     const { id } = member;
     const base = { member: id, generation: this.#generation, protocolType: this.#protocolType };
     const joined = { ...base, protocol: this.#protocol, leader: this.leader, skip: false };
-    const members = leads && more.members === undefined ? this.roster() : [];
+    const members = leads && more.members === undefined ? this.memberList() : [];
     this.#effects.push({ type: 'joined', request, joined: { ...joined, members, ...more } });
   }
 
@@ -237,7 +237,7 @@ export class ClassicGroup {
   }
 
   /** The member list sent to the leader, with each member's metadata for the selected protocol. */
-  roster(): Joined['members'] {
+  memberList(): Joined['members'] {
     return [...this.members.values()].map((member) => {
       const metadata = this.protocolOf(member)?.metadata ?? NO_BYTES;
       const entry = { member: member.id, metadata };

@@ -21,7 +21,7 @@ import { didYouMean } from '../../../model/nearest.ts';
 import { type Ask, faultOf } from '../../../plugins/broker.ts';
 import type { Connectors } from '../../../plugins/host/host.ts';
 import type { HostServices } from '../../../plugins/host/instance.ts';
-import type { Roster } from '../../../plugins/host/roster.ts';
+import type { PluginList } from '../../../plugins/host/plugin-list.ts';
 import { SharedProcesses } from '../../../plugins/host/shared-processes.ts';
 import { loadInstance } from '../../../plugins/host/supervisor.ts';
 import type { ConnectorsReply } from '../../../requests/connectors.ts';
@@ -46,7 +46,7 @@ const invalid = (message: string): CallboardError => new CallboardError('INVALID
 export class ConnectorHost implements Connectors {
   readonly #settings: Settings;
   readonly #file: string | undefined;
-  readonly #roster: Roster;
+  readonly #pluginList: PluginList;
   readonly #services: HostServices;
   readonly #connectors = new Map<string, Connector>();
   readonly #processes = new SharedProcesses();
@@ -58,10 +58,10 @@ export class ConnectorHost implements Connectors {
   #stopped = false;
 
   /** @param file the settings file, unless something else sets `connectors`. */
-  constructor(settings: Settings, file: string | undefined, roster: Roster, services: HostServices) {
+  constructor(settings: Settings, file: string | undefined, pluginList: PluginList, services: HostServices) {
     this.#settings = settings;
     this.#file = file;
-    this.#roster = roster;
+    this.#pluginList = pluginList;
     this.#services = services;
   }
 
@@ -111,7 +111,7 @@ export class ConnectorHost implements Connectors {
     }
     for (const warning of warningsOf([...entries.values()].flatMap(({ definition }) => definition ?? [])))
       this.#services.logger.warn({ warning }, 'two connectors may form a loop');
-    this.#roster.connectorPlugins = [...entries.keys()].map((name) => namesOfConnector(name).plugin);
+    this.#pluginList.connectorPlugins = [...entries.keys()].map((name) => namesOfConnector(name).plugin);
     const changes: Promise<unknown>[] = [];
     for (const [name, connector] of this.#connectors)
       if (!entries.has(name) && this.#connectors.delete(name)) changes.push(connector.remove());
@@ -119,13 +119,13 @@ export class ConnectorHost implements Connectors {
     for (const [name, entry] of entries) {
       const connector =
         this.#connectors.get(name) ??
-        new Connector(name, this.#settings, this.#roster, this.#services, this.#processes.launcher());
+        new Connector(name, this.#settings, this.#pluginList, this.#services, this.#processes.launcher());
       this.#connectors.set(name, connector);
       const { plugin } = namesOfConnector(name);
       const clash = { where: entry.where, key: `connectors.${name}`, message: `a plugin is named ${plugin}` };
-      if (this.#roster.named(plugin)) all.push(clash);
+      if (this.#pluginList.named(plugin)) all.push(clash);
       if (entry.definition === undefined) connector.refuse(entry.problems);
-      else if (this.#roster.named(plugin)) connector.refuse([clash]);
+      else if (this.#pluginList.named(plugin)) connector.refuse([clash]);
       else changes.push(connector.define(entry.definition, entry.written));
     }
     await Promise.all(changes);
@@ -135,7 +135,7 @@ export class ConnectorHost implements Connectors {
   async #compare(): Promise<void> {
     this.#compareAt = Number.POSITIVE_INFINITY;
     try {
-      const featureLevel = await this.#roster.broker.gateway<number>({ type: 'featureLevel' });
+      const featureLevel = await this.#pluginList.broker.gateway<number>({ type: 'featureLevel' });
       if (!supports({ featureLevel }, 'connectors')) return;
       const statuses = statusesOf(await this.#broadcast({ action: 'compare', name: '' }));
       this.#mismatched = new Set(statuses.filter(({ state }) => state === 'mismatched').map(({ name }) => name));
@@ -163,14 +163,14 @@ export class ConnectorHost implements Connectors {
     if (found === undefined) return { connectors };
     if (action === 'test') {
       const nodes = found.nodes.filter(({ definition }) => definition !== '').map(({ node }) => node as NodeId);
-      const node = nodes.find((one) => one === this.#roster.broker.node) ?? nodes[0];
+      const node = nodes.find((one) => one === this.#pluginList.broker.node) ?? nodes[0];
       if (node === undefined) throw invalid(found.problems.join('; '));
       return { connectors: [], results: await this.#ask(node, { action, name, test }) };
     }
     if (action === 'setAside') return { connectors: [], setAside: await this.#setAside(found, selection) };
     if (action !== 'pause' && action !== 'resume') return { connectors: [found] };
     const json = action === 'pause' ? '{}' : null;
-    await this.#roster.broker.writeDocuments(DISABLED_PLUGINS, [{ key: namesOfConnector(name).plugin, json }]);
+    await this.#pluginList.broker.writeDocuments(DISABLED_PLUGINS, [{ key: namesOfConnector(name).plugin, json }]);
     return { connectors: statusesOf(await this.#broadcast({ action, name })).filter((one) => one.name === name) };
   }
 
@@ -187,11 +187,11 @@ export class ConnectorHost implements Connectors {
     const partitions = (await blocked()).slice(0, SET_ASIDE_MAX);
     if (dryRun || partitions.length === 0) return partitions.map((one) => ({ ...one, outcome: 'blocked' as const }));
     const retry = () => this.#broadcast({ action: 'setAside', name });
-    return setAside(this.#roster.broker, name, partitions, { retry, blocked });
+    return setAside(this.#pluginList.broker, name, partitions, { retry, blocked });
   }
 
   #ask<T>(node: NodeId, step: Omit<ConnectorCall, 'kind'>): Promise<T> {
-    return this.#roster.broker.gateway(
+    return this.#pluginList.broker.gateway(
       { type: 'pluginCall', call: { kind: 'connectors', ...step, local: true } },
       node,
     );
@@ -199,7 +199,7 @@ export class ConnectorHost implements Connectors {
 
   /** Leaves out a node that does not answer, which is about to be declared dead, unless it was to reload. */
   async #broadcast(step: Omit<ConnectorCall, 'kind'>): Promise<NodeReport[]> {
-    const nodes = await this.#roster.broker.gateway<NodeId[]>({ type: 'liveNodes' });
+    const nodes = await this.#pluginList.broker.gateway<NodeId[]>({ type: 'liveNodes' });
     const results = await Promise.allSettled(nodes.map((node) => this.#ask<NodeReport>(node, step)));
     const failure = results.find((result) => result.status === 'rejected');
     if (failure && step.action === 'reload') throw failure.reason;
@@ -215,7 +215,7 @@ export class ConnectorHost implements Connectors {
     const connectors = await Promise.all(
       wanted.map((connector) => connector.report(action !== 'compare' && ['', connector.name].includes(name))),
     );
-    return { node: this.#roster.broker.node, connectors, refused };
+    return { node: this.#pluginList.broker.node, connectors, refused };
   }
 
   async #test(name: string, test: ConnectorTest): Promise<SampleResult[]> {
@@ -231,7 +231,7 @@ export class ConnectorHost implements Connectors {
       [results] = deserialize((message as Message & { payload: Uint8Array }).payload);
       return { type: 'pluginResult', result: ok('sent') };
     };
-    const source = pluginSourceOf(this.#roster, this.#settings, { name, definition: connector.written, test });
+    const source = pluginSourceOf(this.#pluginList, this.#settings, { name, definition: connector.written, test });
     const { secrets } = connector.definition;
     this.#tests++;
     try {

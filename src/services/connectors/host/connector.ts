@@ -9,7 +9,7 @@ import { type ConnectorState, namesOfConnector } from '../../../model/connectors
 import type { Sample } from '../../../model/metrics.ts';
 import { stalledSinceOf } from '../../../model/stalls.ts';
 import type { HostServices, Launch } from '../../../plugins/host/instance.ts';
-import type { Roster } from '../../../plugins/host/roster.ts';
+import type { PluginList } from '../../../plugins/host/plugin-list.ts';
 import { type Problem as Obstacle, type PluginSource, PluginSupervisor } from '../../../plugins/host/supervisor.ts';
 import { planOf } from '../../../plugins/worker/consume-plan.ts';
 import type { Manifest } from '../../../plugins/worker-protocol.ts';
@@ -35,14 +35,14 @@ const WARNINGS: Readonly<Record<string, string>> = {
 };
 
 export function pluginSourceOf(
-  roster: Roster,
+  pluginList: PluginList,
   all: Settings,
   options: Omit<ConnectorOptions, 'settings'>,
 ): PluginSource {
   const isWithheld = (key: keyof Settings): boolean =>
     key === 'plugins' || ((rules[key] as Rule<unknown>).secret === true && !key.startsWith('remote.'));
   const settings = { ...all, ...Object.fromEntries(settingKeys.filter(isWithheld).map((key) => [key, ''])) };
-  const { worker, stallMs } = roster.sourceOf(PLUGIN_FILE, { ...options, settings });
+  const { worker, stallMs } = pluginList.sourceOf(PLUGIN_FILE, { ...options, settings });
   return { worker: { ...worker, isBuiltIn: true }, stallMs };
 }
 
@@ -55,7 +55,7 @@ function sideText(side: unknown, topics: readonly string[], secrets: Secrets): s
 export class Connector {
   readonly name: string;
   readonly #settings: Settings;
-  readonly #roster: Roster;
+  readonly #pluginList: PluginList;
   readonly #services: HostServices;
   readonly #launchShared: Launch;
   /** Also those of earlier definitions, whose process may still report errors. */
@@ -71,11 +71,17 @@ export class Connector {
   definition: Definition | undefined;
   written: unknown;
 
-  constructor(name: string, settings: Settings, roster: Roster, { ask, logger }: HostServices, launchShared: Launch) {
+  constructor(
+    name: string,
+    settings: Settings,
+    pluginList: PluginList,
+    { ask, logger }: HostServices,
+    launchShared: Launch,
+  ) {
     this.#launchShared = launchShared;
     this.name = name;
     this.#settings = settings;
-    this.#roster = roster;
+    this.#pluginList = pluginList;
     for (const key of ['remote.secretKey', 'remote.sessionToken', 'remote.token'] as const)
       this.#secrets.add(settings[key]);
     const logAt = (level: keyof Logger) => (fields: object, text: string) => {
@@ -98,7 +104,7 @@ export class Connector {
     this.written = written;
     this.#secrets.include(definition.secrets);
     const source = {
-      ...pluginSourceOf(this.#roster, this.#settings, { name, definition: written }),
+      ...pluginSourceOf(this.#pluginList, this.#settings, { name, definition: written }),
       launch: definition.process === 'shared' ? this.#launchShared : undefined,
     };
     const { deadlineMs, onFailure } = source.worker;
@@ -114,7 +120,7 @@ export class Connector {
       return this.#plugin.replace(source, manifest);
     }
     this.#plugin = new PluginSupervisor(source, this.#services, () => this.#count(), manifest);
-    await this.#roster.attach(this.#plugin);
+    await this.#pluginList.attach(this.#plugin);
   }
 
   refuse(problems: readonly Problem[]): void {
@@ -124,7 +130,7 @@ export class Connector {
   }
 
   async remove(): Promise<void> {
-    if (this.#plugin !== undefined) await this.#roster.detach(this.#plugin);
+    if (this.#plugin !== undefined) await this.#pluginList.detach(this.#plugin);
   }
 
   async setPaused(isPaused: boolean): Promise<void> {
@@ -237,7 +243,7 @@ export class Connector {
 
   /** The first of the live nodes asks the other side, at most every few seconds. */
   async #backlogWhilePaused(): Promise<number | null> {
-    const { broker } = this.#roster;
+    const { broker } = this.#pluginList;
     const { kind, options } = this.definition?.source ?? {};
     if (kind?.backlog === undefined) return null;
     if (Math.min(...(await broker.gateway<number[]>({ type: 'liveNodes' }))) !== broker.node) return null;
@@ -250,7 +256,7 @@ export class Connector {
   async #lag(): Promise<number | null> {
     const { definition, name } = this;
     if (definition?.sink === undefined) return this.#state === 'paused' ? this.#backlogWhilePaused() : this.#backlog;
-    const { broker } = this.#roster;
+    const { broker } = this.#pluginList;
     const { reads: topics, deadLetterTopic, start } = definition;
     const plan = planOf({
       name: namesOfConnector(name).plugin,

@@ -26,7 +26,7 @@ export const RELOADS = 'plugin-start/reloads';
 const RETRY_MS = 100;
 const TRANSACTION_MS = 60_000;
 
-export class Roster {
+export class PluginList {
   readonly broker: Broker;
   readonly options: PluginOptions;
   readonly configured: PluginSupervisor[] = [];
