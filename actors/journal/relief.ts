@@ -8,8 +8,8 @@ import type { JournalFiles } from '../../src/core/log/journal/files.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { journalClient } from './contract.ts';
-import { Canvass } from './packs/canvass.ts';
 import type { Packs } from './packs/packs.ts';
+import { ScatterGather } from './packs/scatter-gather.ts';
 
 /** Each search visits all partitions in the journal. */
 const SEARCH_MS_MIN = 100;
@@ -21,7 +21,7 @@ export class Relief {
   readonly #packs: Packs;
   readonly #isRunning: (partition: PartitionId) => boolean;
   #isPacking = false;
-  #flushes: Canvass | null = null;
+  #flushes: ScatterGather | null = null;
   #searchedAt = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -55,7 +55,7 @@ export class Relief {
   #flush(partitions: readonly PartitionId[]): void {
     const context = this.#context;
     this.#isPacking = false;
-    this.#flushes = new Canvass({
+    this.#flushes = new ScatterGather({
       partitions,
       window: () => FLUSHES_MAX,
       ask: (partition) => {

@@ -10,9 +10,9 @@ import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { requireFormat } from '../../messaging/require-format.ts';
 import { type JournalResponse, journalClient, type PackRequest, type StorageInit } from '../contract.ts';
-import { Canvass } from './canvass.ts';
 import { PackReader } from './reader.ts';
 import { PackRound } from './round.ts';
+import { ScatterGather } from './scatter-gather.ts';
 import type { PacksStart } from './start.ts';
 
 /** A round waits this long, so that the last batches of the retired file are committed. */
@@ -45,7 +45,7 @@ export class Packs {
   /** Kept while there are packs, because the next one is needed most when memory is short. */
   #buffer: ArenaRef | null = null;
   #round: PackRound | null = null;
-  #merge: Canvass | null = null;
+  #merge: ScatterGather | null = null;
   #mergeNumber = 0;
   /** The partitions that wait for their extents to start. They yield to reads and merges. */
   readonly #starting: Unpack[] = [];
@@ -171,7 +171,7 @@ export class Packs {
     if (this.#merge === null && this.#set.isMergeDue(this.#context.now())) {
       const packs = this.#set.all;
       const merge = ++this.#mergeNumber;
-      this.#merge = new Canvass({
+      this.#merge = new ScatterGather({
         partitions: partitionsIn(packs).filter((partition) => partition % shards === shard),
         window: () => this.#set.mergesMax(packs),
         ask: (partition) =>

@@ -9,7 +9,7 @@ import type { Crc32c } from '../../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { type JournalRequest, type JournalResponse, journalClient } from '../contract.ts';
-import { Canvass } from './canvass.ts';
+import { ScatterGather } from './scatter-gather.ts';
 import { PackWriter } from './writer.ts';
 
 /** Partitions that are asked at a time, so that appends are served in between. */
@@ -33,7 +33,7 @@ export class PackRound {
   readonly #plan: RoundPlan;
   /** Null once the pack takes no more extents. */
   #writer: PackWriter | null;
-  #canvass: Canvass;
+  #scatterGather: ScatterGather;
   /** The partition of the last extent, if that was added. The extents of one response arrive in a row. */
   #lastAdded: PartitionId | null = null;
   #narrowed: (() => void) | null = null;
@@ -43,12 +43,12 @@ export class PackRound {
     this.#context = context;
     this.#plan = plan;
     this.#writer = new PackWriter(context, plan.buffer);
-    this.#canvass = this.#offer(plan.partitions);
+    this.#scatterGather = this.#offer(plan.partitions);
   }
 
-  #offer(partitions: readonly PartitionId[]): Canvass {
+  #offer(partitions: readonly PartitionId[]): ScatterGather {
     const context = this.#context;
-    return new Canvass({
+    return new ScatterGather({
       partitions,
       window: () => ASKED_MAX,
       ask: (partition) => context.send(journalClient(context.node, partition), { type: 'offerPack' }),
@@ -64,13 +64,13 @@ export class PackRound {
     if (this.#writer === null) return false;
     const notPacked = (): readonly PartitionId[] => partitions.filter((partition) => !this.#packed.has(partition));
     this.#narrowed = () => then(notPacked());
-    this.#canvass = this.#offer(notPacked());
-    this.#canvass.advance();
+    this.#scatterGather = this.#offer(notPacked());
+    this.#scatterGather.advance();
     return true;
   }
 
   begin(): void {
-    this.#canvass.advance();
+    this.#scatterGather.advance();
   }
 
   /** Returns false if the extent is not wanted. Otherwise it takes ownership of its memory. */
@@ -78,23 +78,23 @@ export class PackRound {
     const { extent, entries, bytes, arenaRef } = message;
     // A late response may become wanted halfway through, and would then leave a gap.
     const isWhole = message.isFirst || this.#lastAdded === extent.partition;
-    const isWanted = this.#writer !== null && isWhole && this.#canvass.awaits(extent.partition);
+    const isWanted = this.#writer !== null && isWhole && this.#scatterGather.awaits(extent.partition);
     this.#lastAdded = isWanted ? extent.partition : null;
     if (!isWanted) return false;
     this.#writer?.add(extent, entries, bytes, arenaRef);
     if (!message.isLast) return true;
     this.#packed.set(extent.partition, { from, upTo: extent.next });
-    this.#canvass.responded(extent.partition);
+    this.#scatterGather.responded(extent.partition);
     return true;
   }
 
   responded(partition: PartitionId): void {
-    this.#canvass.responded(partition);
+    this.#scatterGather.responded(partition);
   }
 
   /** A partition that does not respond is left to an ordinary flush. */
   remind(): void {
-    this.#canvass.skipIfStalled();
+    this.#scatterGather.skipIfStalled();
   }
 
   #finish(): void {
@@ -113,8 +113,13 @@ export class PackRound {
       }
       written(pack);
       const partitions = [...this.#packed.keys()];
-      this.#canvass = new Canvass({ partitions, window: () => ASKED_MAX, ask: (one) => this.#confirm(one), done });
-      this.#canvass.advance();
+      this.#scatterGather = new ScatterGather({
+        partitions,
+        window: () => ASKED_MAX,
+        ask: (one) => this.#confirm(one),
+        done,
+      });
+      this.#scatterGather.advance();
     });
   }
 

@@ -1,7 +1,7 @@
 /** Sends one request to each of many partitions, a limited number at a time, and waits until all have responded. */
 import type { PartitionId } from '../../../src/model/ids.ts';
 
-export interface CanvassPlan {
+export interface ScatterGatherPlan {
   readonly partitions: readonly PartitionId[];
   /** The current limit on requests without a response. */
   window(): number;
@@ -10,14 +10,14 @@ export interface CanvassPlan {
   done(): void;
 }
 
-export class Canvass {
-  readonly #plan: CanvassPlan;
+export class ScatterGather {
+  readonly #plan: ScatterGatherPlan;
   readonly #asked = new Set<PartitionId>();
   #next = 0;
   #isDone = false;
   #hasProgressed = true;
 
-  constructor(plan: CanvassPlan) {
+  constructor(plan: ScatterGatherPlan) {
     this.#plan = plan;
   }
 
