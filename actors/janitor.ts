@@ -80,10 +80,7 @@ class Janitor implements Actor<Inbox> {
     this.#init = init;
     this.#space = FreeSpace.of(init.metadata);
     this.#checkSpace();
-    context.after(
-      FIRST_ROUND_MS,
-      resume(() => this.#begin()),
-    );
+    context.after(FIRST_ROUND_MS, () => this.#begin());
   }
 
   receive(message: Inbox): void {
@@ -128,10 +125,7 @@ class Janitor implements Actor<Inbox> {
   #onSpace(error: DiskError | null, space: DiskSpace | undefined): void {
     if (space !== undefined) this.#applyThreshold(space);
     else this.#context.log.warn({ error: error?.message ?? '' }, 'failed to read free disk space');
-    this.#context.after(
-      SPACE_MS,
-      resume(() => this.#checkSpace()),
-    );
+    this.#context.after(SPACE_MS, () => this.#checkSpace());
   }
 
   #applyThreshold({ freeBytes, totalBytes }: DiskSpace): void {
@@ -193,11 +187,7 @@ class Janitor implements Actor<Inbox> {
   /** Best effort: the next check of the free space asks again. */
   #reclaim(): void {
     for (const address of this.#toReclaim.splice(-RECLAIMS_AT_ONCE)) this.#context.send(address, { type: 'reclaim' });
-    if (this.#toReclaim.length > 0)
-      this.#context.after(
-        NEXT_MS,
-        resume(() => this.#reclaim()),
-      );
+    if (this.#toReclaim.length > 0) this.#context.after(NEXT_MS, () => this.#reclaim());
   }
 
   #keepReserve(freeBytes: number): void {
@@ -245,10 +235,7 @@ class Janitor implements Actor<Inbox> {
   #visit(): void {
     const partition = this.#round[0];
     if (partition === undefined) {
-      this.#context.after(
-        ROUND_MS,
-        resume(() => this.#begin()),
-      );
+      this.#context.after(ROUND_MS, () => this.#begin());
       return;
     }
     const address = partitionAddress(this.#context.node, partition);
@@ -262,10 +249,7 @@ class Janitor implements Actor<Inbox> {
     if (partition === undefined || partition !== number) return;
     this.#round.shift();
     this.#context.unwatch(partitionAddress(this.#context.node, partition));
-    this.#context.after(
-      NEXT_MS,
-      resume(() => this.#visit()),
-    );
+    this.#context.after(NEXT_MS, () => this.#visit());
   }
 }
 

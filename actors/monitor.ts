@@ -229,7 +229,7 @@ class Monitor implements Actor<Inbox> {
         isAnswered = true;
         readings.cancel();
       };
-      const timer = this.#context.after(Math.max(0, deadline - this.#context.monotonic()), resume(answer));
+      const timer = this.#context.after(Math.max(0, deadline - this.#context.monotonic()), answer);
       readings.measure(() => {
         this.#pending--;
         timer.cancel();

@@ -109,8 +109,8 @@ export interface Context<In extends Message = Message> extends Asker {
   wake(): void;
   /** After `send` returned `full`, delivers `message` to this actor when a retry may succeed. */
   whenWritable(to: Address<never>, message: In): void;
-  /** Delivers `message` to this actor after at least `ms`. The timer is cancelled when the actor ends. */
-  after(ms: number, message: In): Timer;
+  /** Delivers a message, or a callback as a `resume` message, after at least `ms`. The timer is cancelled when the actor ends. */
+  after(ms: number, due: In | (() => void)): Timer;
   /**
    * Requests one {@link Down} message when the target ends. Incarnation 0 means the current incarnation, or the next
    * one if a restart is pending. `down` arrives immediately if the target does not exist (`unknown`) or its shard is

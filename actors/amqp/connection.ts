@@ -28,6 +28,7 @@ import { checkGuest, checkTuning, credentialsOf, startMethod, traitsOf } from '.
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { bufferOf, EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
+import { resume } from '../messaging/continuation.ts';
 import { freshUuid } from '../uuid.ts';
 import { Channel, type ChannelOwner } from './channel.ts';
 import type { ChannelId, SessionPush } from './contract.ts';
@@ -35,8 +36,6 @@ import type { CoordinatorLink, LinkOwner } from './coordinator-link.ts';
 import { Coordinators } from './coordinators.ts';
 import { Publisher } from './publisher.ts';
 import { WaitingChannels } from './waiting-channels.ts';
-
-type Step = { readonly type: 'amqpStep'; readonly run: () => void };
 
 /** During the handshake, the method that must come next. */
 type Phase = 'header' | 'connection.start-ok' | 'connection.tune-ok' | 'connection.open' | 'running' | 'closing';
@@ -53,8 +52,6 @@ const CLOSE_MS_MAX = 1_000;
 const ACK_CHECK_MS = { min: 100, max: 60_000 };
 const FRAME_TYPES: readonly number[] = Object.values(FRAME);
 const BLOCKED_REASON = 'low on memory or storage, or over the share of this user or the backlog limit of a queue';
-
-const step = (run: () => void): Step => ({ type: 'amqpStep', run });
 
 export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   readonly link: PushConnection;
@@ -143,12 +140,9 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   }
 
   receive(untyped: Message): boolean {
-    const message = untyped as SessionPush | Step | Down;
+    const message = untyped as SessionPush | Down;
     const coordinators = this.#session?.coordinators;
     switch (message.type) {
-      case 'amqpStep':
-        message.run();
-        return true;
       case 'amqpDeliveries':
       case 'amqpStarved':
       case 'amqpCancelled': {
@@ -245,7 +239,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
   // ---- for channels, the publisher and the coordinator links
 
   after(ms: number, run: () => void): void {
-    this.link.context.after(ms, step(run));
+    this.link.context.after(ms, run);
   }
 
   attachment(link: CoordinatorLink): ReturnType<LinkOwner['attachment']> {
@@ -393,7 +387,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     this.#awaitsAnswer = true;
     this.link.context.when<Result<Principal>>(
       (done) => this.#security.authenticate(credentials, originOf(this.link.socket), done),
-      (result) => step(() => finish(result)),
+      (result) => resume(() => finish(result)),
     );
   }
 

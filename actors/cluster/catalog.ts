@@ -184,10 +184,7 @@ class ClusterCatalog implements Actor<Inbox> {
         break;
       case 'drain':
         this.#tellRaft({ type: 'transferLeadership' });
-        this.#context.after(
-          this.#isController ? HANDOVER_WAIT_MS : 0,
-          resume(() => this.#context.stop()),
-        );
+        this.#context.after(this.#isController ? HANDOVER_WAIT_MS : 0, () => this.#context.stop());
         break;
       default:
         if (!isStandaloneLog(from)) this.#admit(message, from);
@@ -225,10 +222,7 @@ class ClusterCatalog implements Actor<Inbox> {
     if (this.#held !== null) for (const pending of this.#queued) pending.deadline = now + CONTROLLER_WAIT_MS;
     for (const pending of this.#queued) if (pending.deadline <= now) this.#refuse(pending, this.#whyWaiting());
     this.#queued = this.#queued.filter(({ deadline }) => deadline > now);
-    this.#context.after(
-      TICK_MS,
-      resume(() => this.#tick()),
-    );
+    this.#context.after(TICK_MS, () => this.#tick());
   }
 
   // ---- the committed log

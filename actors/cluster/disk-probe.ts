@@ -67,7 +67,7 @@ export class DiskProbe {
     const noteLag = (): void => {
       this.#lagMs = this.#context.monotonic() - this.#startedAt;
     };
-    this.#context.after(1, resume(noteLag));
+    this.#context.after(1, noteLag);
     if (this.#file !== undefined) disk.write(this.#file, [BLOCK], 0, (error) => resume(() => this.#finish(error)));
     else
       disk.open(PROBE_PATH, { mode: 'write', durable: true }, (error, file) =>

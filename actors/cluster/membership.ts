@@ -208,10 +208,7 @@ class Membership implements Actor<Inbox> {
           this.#setAside = entries.filter(({ name }) => isSetAsideName(name)).length;
           context.gauge('replication_set_aside_files', this.#setAside);
         }
-        context.after(
-          SET_ASIDE_MS,
-          resume(() => this.#countSetAside()),
-        );
+        context.after(SET_ASIDE_MS, () => this.#countSetAside());
       }),
     );
   }

@@ -12,7 +12,7 @@ import { Raft } from '../../src/core/raft/raft.ts';
 import { FatalError, unreachable } from '../../src/model/assert.ts';
 import { wentBack } from '../../src/model/metadata/cluster.ts';
 import { catalogAddress } from '../catalog/contract.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import type { StateCodec } from '../state/record.ts';
 import { type ClusterInit, type RaftRequest, RaftStatus, type RaftUpdate, raftAddress } from './contract.ts';
 import { RaftStorage, type StoredRaft } from './raft-storage.ts';
@@ -209,12 +209,9 @@ class RaftActor implements Actor<Inbox> {
     if (dueAt >= this.#timerDueAt) return;
     this.#timerDueAt = dueAt;
     this.#timer?.cancel();
-    this.#timer = this.#context.after(
-      Math.ceil(ms),
-      resume(() => {
-        this.#timerDueAt = Number.POSITIVE_INFINITY;
-      }),
-    );
+    this.#timer = this.#context.after(Math.ceil(ms), () => {
+      this.#timerDueAt = Number.POSITIVE_INFINITY;
+    });
   }
 
   #takeUpdate({ log, commit: index, term, leader: server }: Raft): RaftUpdate | null {

@@ -22,7 +22,7 @@ import type { ProtocolSession, SessionAction } from '../../src/protocols/session
 import type { ControlRequest, Reply } from '../../src/requests/request.ts';
 import { CONNECTION_BYTES } from '../connection-costs.ts';
 import { journalAddress } from '../journal/contract.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import type { OutOfService } from '../metadata-cache/contract.ts';
 import { connectionOrigin } from '../plugins/origin.ts';
 import type { Produced } from '../produce/contract.ts';
@@ -520,12 +520,9 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
     // All remaining writes share one short timeout, so that a slow client cannot use up the shutdown time that storage
     // needs.
     this.#isStopping = true;
-    this.#context.after(
-      SILENT_MS_MAX,
-      resume(() => {
-        this.#awaitsSilent = false;
-      }),
-    );
+    this.#context.after(SILENT_MS_MAX, () => {
+      this.#awaitsSilent = false;
+    });
     if (this.#writer.writing) this.#writeAt = Math.min(this.#writeAt, this.#context.monotonic() + LINGER_MS_MAX);
     if (this.#state !== 'open') return;
     this.#state = 'draining';

@@ -15,7 +15,7 @@ import {
   type Intercepted,
   type PublishGuard,
 } from '../batcher/contract.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { Pacer } from '../messaging/pacer.ts';
 import { TopicDirectory } from '../messaging/topic-directory.ts';
@@ -65,7 +65,7 @@ export class BrokerClient {
   }
 
   after(ms: number, run: () => void): Timer {
-    return this.context.after(ms, resume(run));
+    return this.context.after(ms, run);
   }
 
   ask<To extends Message, Reply extends Answer>(

@@ -290,19 +290,16 @@ class JournalActor implements Actor<Inbox> {
   }
 
   #remindLater(): void {
-    this.#context.after(
-      REMIND_MS,
-      resume(() => {
-        this.#journal?.remind();
-        this.#relief?.remind();
-        this.#timer.report();
-        this.#hasAskedForFormat = false;
-        if (this.#isErasing && this.#journal !== null) this.#erasePacks(this.#journal);
-        if (!this.#draining) this.#packs?.remind();
-        if (this.#mustNotifyAgain && !this.#draining) this.#notifyAgain();
-        this.#remindLater();
-      }),
-    );
+    this.#context.after(REMIND_MS, () => {
+      this.#journal?.remind();
+      this.#relief?.remind();
+      this.#timer.report();
+      this.#hasAskedForFormat = false;
+      if (this.#isErasing && this.#journal !== null) this.#erasePacks(this.#journal);
+      if (!this.#draining) this.#packs?.remind();
+      if (this.#mustNotifyAgain && !this.#draining) this.#notifyAgain();
+      this.#remindLater();
+    });
   }
 
   #store(message: JournalRequest & { type: 'store' }, from: Address): void {

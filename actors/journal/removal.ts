@@ -11,7 +11,7 @@ export const orRetry =
   (error: DiskError | null): Continuation =>
     resume(() => {
       if (error === null || error.code === 'ENOENT') then?.();
-      else context.after(RETRY_MS, resume(retry));
+      else context.after(RETRY_MS, retry);
     });
 
 /** @param path is never used again by this actor. */

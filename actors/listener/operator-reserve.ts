@@ -7,7 +7,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import { OPERATOR_CONNECTIONS_MAX, OPERATOR_HELLO_MS_MAX } from '../../src/model/limits.ts';
 import type { ProtocolSession } from '../../src/protocols/session.ts';
 import type { Inbox as ConnectionInbox } from '../connection/connection.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 
 interface Reserved {
   readonly address: Address<ConnectionInbox>;
@@ -39,7 +39,7 @@ export class OperatorReserve {
     const dismissIfSilent = (): void => {
       if (!connection.session.established) this.#dismiss(connection, refusal);
     };
-    this.#context.after(OPERATOR_HELLO_MS_MAX, resume(dismissIfSilent));
+    this.#context.after(OPERATOR_HELLO_MS_MAX, dismissIfSilent);
   }
 
   /** Returns what became of a closed connection, or null if it was within the limit. */

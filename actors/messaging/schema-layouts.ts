@@ -52,7 +52,7 @@ const caches = new WeakMap<ShardMetadata, ShardCache>();
 
 export const layoutPorts = (context: Context<Continuation>): LayoutPorts => ({
   monotonic: () => context.monotonic(),
-  after: (ms, then) => context.after(ms, resume(then)),
+  after: (ms, then) => context.after(ms, then),
   run: (functionName, argument, then) =>
     context.run(functionName, argument, (error, result) => resume(() => then(error, result))),
 });

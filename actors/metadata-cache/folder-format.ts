@@ -77,10 +77,7 @@ export class FolderFormat {
       resume(() => {
         if (error !== null) {
           this.#context.log.warn({ error }, `could not raise the format in ${file.path}; retrying`);
-          this.#context.after(
-            RETRY_MS,
-            resume(() => this.#write()),
-          );
+          this.#context.after(RETRY_MS, () => this.#write());
         } else this.#onWritten(file);
       }),
     );

@@ -15,7 +15,7 @@ import { quoteShort } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type CatalogPush, catalogAddress } from '../catalog/contract.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 import type { MetadataRequest, MetadataResponse, ReplicaEpoch, UnusedReport } from './contract.ts';
 import { MetadataCopy } from './copy.ts';
@@ -335,7 +335,7 @@ class MetadataCache implements Actor<Inbox> {
       askCatalog(this.#context, { type: 'topicUndo', step }, this.#context.monotonic() + FROZEN_MS_MAX, () => {});
       this.#thawLater(frozen);
     };
-    this.#context.after(FROZEN_MS_MAX, resume(thaw));
+    this.#context.after(FROZEN_MS_MAX, thaw);
   }
 
   // ---- terminations and timers

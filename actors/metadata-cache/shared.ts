@@ -5,7 +5,6 @@ import { STOPPING_MS_MAX } from '../../src/model/limits.ts';
 import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
 import type { ShardMetadata, SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
-import { resume } from '../messaging/continuation.ts';
 import type { MetadataRequest, MetadataResponse, OutOfService } from './contract.ts';
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
@@ -58,7 +57,7 @@ export class SharedMetadataUpdater {
           const hasRestarted = this.#metadata.cluster.nodes.get(id)?.incarnation !== incarnation;
           if (!this.#live.has(id) && !(stopping && hasRestarted)) this.#context.peers?.abandon(id);
         };
-        this.#context.after(impaired ? 0 : stopping ? STOPPING_MS_MAX : HANDOVER_MS, resume(abandon));
+        this.#context.after(impaired ? 0 : stopping ? STOPPING_MS_MAX : HANDOVER_MS, abandon);
       }
     }
   }
@@ -102,7 +101,7 @@ export class SharedMetadataUpdater {
     };
     this.#longPolls.set(message, respond);
     if (waitMs > 0 && this.#metadata.documents.version(namespace) === knownVersion)
-      this.#context.after(waitMs, resume(respond));
+      this.#context.after(waitMs, respond);
     else respond();
   }
 

@@ -6,16 +6,13 @@ import type { PushConnection } from '../connection/push-connection.ts';
 import { MOVE_RETRY_MS } from '../queue-coordinator/contract.ts';
 import { MQTT_EXTENSION, type RelayRequest, type RelayResponse, relayAddress } from './contract.ts';
 
-/** Runs even if the socket has closed, because the connection may have work to finish. */
-export type Retry = { readonly type: 'mqttRetry'; readonly run: () => void };
-
 /** How long a connection waits for a failover. */
 export const PATIENCE_MS = 30_000;
 const RETRY_MS = 200;
 
+/** Runs even if the socket has closed, because the connection may have work to finish. */
 export function retryLater(context: Context, run: () => void, after?: Fault): void {
-  const retry: Retry = { type: 'mqttRetry', run };
-  context.after(after?.moved ? MOVE_RETRY_MS : RETRY_MS, retry);
+  context.after(after?.moved ? MOVE_RETRY_MS : RETRY_MS, run);
 }
 
 /** Sends a command to the coordinator of a scope. */

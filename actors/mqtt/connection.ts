@@ -35,7 +35,7 @@ import { leaderAddress } from '../messaging/leaders.ts';
 import { queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
 import type { SaslOutput } from '../requests/security.ts';
 import { freshUuid } from '../uuid.ts';
-import { ask, type Retry, relay } from './asking.ts';
+import { ask, relay } from './asking.ts';
 import { ClientPolicy } from './client-policy.ts';
 import {
   ACK,
@@ -153,7 +153,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   receive(untyped: Message, from: Address): boolean {
-    const message = untyped as SessionPush | Step | Retry | Down;
+    const message = untyped as SessionPush | Step | Down;
     switch (message.type) {
       case 'mqttPackets':
         if (!this.#session?.link.isCurrent(from)) return true;
@@ -170,9 +170,6 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
         return true;
       case 'mqttStep':
         if (this.#link.open) message.run();
-        return true;
-      case 'mqttRetry':
-        message.run();
         return true;
       default:
         if (message.type === 'down') this.#session?.link.down(message);

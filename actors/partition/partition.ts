@@ -216,10 +216,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       case 'drain':
         this.#drainRequested = true;
         this.#mustRecover = message.afterCrash === true;
-        this.#context.after(
-          DRAIN_FLUSH_MS_MAX,
-          resume(() => this.#hurryDrain()),
-        );
+        this.#context.after(DRAIN_FLUSH_MS_MAX, () => this.#hurryDrain());
         break;
       default:
         this.#request(message, from);
@@ -338,12 +335,9 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     this.#context.watch(cache);
     // The timer retries if the metadata cache is restarting or its mailbox is full.
     this.#context.send(cache, { type: 'subscribePartition', partition: this.#partition });
-    this.#context.after(
-      LOOKUP_RETRY_MS,
-      resume(() => {
-        if (this.#log === null && this.#state === 'starting') this.#lookUpMetadata();
-      }),
-    );
+    this.#context.after(LOOKUP_RETRY_MS, () => {
+      if (this.#log === null && this.#state === 'starting') this.#lookUpMetadata();
+    });
   }
 
   #down(address: Address): void {
@@ -467,10 +461,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   #attachRemote(): void {
     if (this.#parts === null || this.#identity === null || !needsRemote(this.#parts, this.#init)) return;
     if (isRestoring(this.#init.metadata.documents)) {
-      this.#context.after(
-        RESTORE_CHECK_MS,
-        resume(() => this.#attachRemote()),
-      );
+      this.#context.after(RESTORE_CHECK_MS, () => this.#attachRemote());
       return;
     }
     const leads = (): boolean =>
@@ -520,10 +511,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       maintenance?.compaction.idle === false ||
       this.#recovery !== null
     ) {
-      this.#context.after(
-        50,
-        resume(() => this.#removeFolder()),
-      );
+      this.#context.after(50, () => this.#removeFolder());
       this.#recovery = null;
       return;
     }

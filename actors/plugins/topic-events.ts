@@ -4,7 +4,7 @@ import type { NodeId, PartitionId, PartitionIndex, TopicId } from '../../src/mod
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { type BrokerEvent, matchesTopic } from '../../src/model/plugins.ts';
 import { isInternal, type Topic } from '../../src/model/topic.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataChanged, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { LedPartition, PartitionSelection, PluginCall } from './contract.ts';
 
@@ -77,10 +77,7 @@ export class TopicEvents {
   }
 
   #subscribeLater(): void {
-    this.#context.after(
-      RETRY_MS,
-      resume(() => this.#subscribe()),
-    );
+    this.#context.after(RETRY_MS, () => this.#subscribe());
   }
 
   #update(topic: Topic): void {

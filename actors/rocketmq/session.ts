@@ -211,10 +211,7 @@ export class Session {
   #admit(principal: Principal): Result<Principal> {
     const exceeded = this.connection.admit(principal);
     if (!exceeded) return { ok: true, value: principal };
-    this.connection.context.after(
-      1,
-      resume(() => this.loggedIn || this.connection.end(exceeded.message)),
-    );
+    this.connection.context.after(1, () => this.loggedIn || this.connection.end(exceeded.message));
     return { ok: false, fault: exceeded };
   }
 
@@ -235,7 +232,7 @@ export class Session {
   }
 
   sleep(ms: number): Task {
-    return wait((then) => this.connection.context.after(ms, resume(then)));
+    return wait((then) => this.connection.context.after(ms, then));
   }
 
   isGroupPaused(group: string): boolean {
@@ -333,10 +330,7 @@ export class Session {
     const overdrawn = services.metadata.quotas.checkDebt(this.user, context.monotonic());
     if (overdrawn !== null) {
       const outcomes = pending.flatMap(({ messages }) => messages.map(() => ({ fault: overdrawn })));
-      context.after(
-        1,
-        resume(() => distribute(pending, outcomes)),
-      );
+      context.after(1, () => distribute(pending, outcomes));
       return;
     }
     const only = pending.length === 1 ? pending[0] : undefined;

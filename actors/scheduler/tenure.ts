@@ -15,7 +15,7 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { CompileCron } from '../../src/model/repeat.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
-import { type Continuation, resume } from '../messaging/continuation.ts';
+import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
 
@@ -73,12 +73,9 @@ export class Tenure {
   }
 
   after(ms: number, run: () => void): Timer {
-    return this.services.context.after(
-      ms,
-      resume(() => {
-        if (!this.#ended) run();
-      }),
-    );
+    return this.services.context.after(ms, () => {
+      if (!this.#ended) run();
+    });
   }
 
   /** Runs once all earlier proposals are committed. A failed commit ends the tenure instead. */

@@ -255,8 +255,7 @@ export class Asks implements OpenAsks {
     this.#timerAt = at;
     // Round up: a tiny fraction may not advance the clock, and the timer would then fire early forever.
     const waitMs = Math.max(1, Math.ceil(at - this.#context.monotonic()));
-    const tick = continuation(() => this.#tick());
-    this.#timer = this.#context.after(waitMs, tick);
+    this.#timer = this.#context.after(waitMs, () => this.#tick());
   }
 
   #tick(): void {

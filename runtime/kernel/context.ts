@@ -152,8 +152,9 @@ export class ActorContext implements KernelContext, IoOwner {
     this.#host.router.whenWritable(to, this, message);
   }
 
-  after(ms: number, message: Message): Timer {
+  after(ms: number, due: Message | (() => void)): Timer {
     this.#assertAlive();
+    const message = typeof due === 'function' ? { type: 'resume', run: due } : due;
     return this.resources.startTimer(this.#host.ports.clock, ms, this, message);
   }
 

@@ -95,7 +95,7 @@ export class Packs {
     const begin = (): void => this.#checkSpace(() => this.#begin(partitions, done));
     if (!this.#hasFormat) this.#requireFormat(begin);
     else if (this.#owner.keepBytes() === 0) begin();
-    else this.#context.after(COMMIT_WAIT_MS, resume(begin));
+    else this.#context.after(COMMIT_WAIT_MS, begin);
   }
 
   /** See {@link PackRound.narrow}. */
@@ -218,14 +218,11 @@ export class Packs {
 
   #serveLater(): void {
     this.#awaitsMemory = true;
-    this.#context.after(
-      MEMORY_RETRY_MS,
-      resume(() => {
-        this.#awaitsMemory = false;
-        if (this.#starting.length > 0) this.#owner.starved();
-        this.#serve();
-      }),
-    );
+    this.#context.after(MEMORY_RETRY_MS, () => {
+      this.#awaitsMemory = false;
+      if (this.#starting.length > 0) this.#owner.starved();
+      this.#serve();
+    });
   }
 
   /** Returns false if the request must wait for memory. */

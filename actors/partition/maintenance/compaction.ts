@@ -360,7 +360,7 @@ export class PartitionCompaction {
   }
 
   #later(run: () => void, ms = PAUSE_MS): void {
-    this.#context.after(ms, resume(run));
+    this.#context.after(ms, run);
   }
 
   // ---- rewriting segments

@@ -35,7 +35,7 @@ import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { adoptionOf } from '../../../src/model/mirror/state.ts';
 import { journalAddress, type StorageInit } from '../../journal/contract.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import type { OwnerGuard } from '../write/owner-guard.ts';
@@ -108,10 +108,7 @@ export class PartitionErasure {
 
   /** The policy depends on other topics and on queue definitions, of whose changes the partition is not told. */
   #checkLater(): void {
-    this.#context.after(
-      ROUND_MS_MIN,
-      resume(() => this.#check()),
-    );
+    this.#context.after(ROUND_MS_MIN, () => this.#check());
   }
 
   #check(): void {
@@ -273,7 +270,7 @@ export class PartitionErasure {
   *#settled(): Task<boolean> {
     const { compaction, flushing } = this.#parts;
     for (let checks = 0; !flushing.settled && checks < SETTLE_CHECKS_MAX; checks++)
-      yield* wait((then) => this.#context.after(SETTLE_MS, resume(then)));
+      yield* wait((then) => this.#context.after(SETTLE_MS, then));
     return compaction.mayRewrite;
   }
 

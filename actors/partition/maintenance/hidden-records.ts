@@ -11,7 +11,7 @@ import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/shortened-retention.ts';
 import { isTiered, type Topic } from '../../../src/model/topic.ts';
 import { UNDO_DOCUMENTS, undoEntries } from '../../../src/model/undo.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
 
 interface Owner {
@@ -70,16 +70,13 @@ export class HiddenRecords {
 
   #poll(version: number): void {
     this.#isPolling = true;
-    this.#context.after(
-      POLL_MS,
-      resume(() => {
-        const { documents } = this.#owner.metadata;
-        if (documents.version(UNDO_DOCUMENTS) !== version) this.#owner.check();
-        if (this.isKeeping)
-          this.#poll(this.#owner.metadata.topic(this.#topic?.id ?? '') ? documents.version(UNDO_DOCUMENTS) : version);
-        else this.#isPolling = false;
-      }),
-    );
+    this.#context.after(POLL_MS, () => {
+      const { documents } = this.#owner.metadata;
+      if (documents.version(UNDO_DOCUMENTS) !== version) this.#owner.check();
+      if (this.isKeeping)
+        this.#poll(this.#owner.metadata.topic(this.#topic?.id ?? '') ? documents.version(UNDO_DOCUMENTS) : version);
+      else this.#isPolling = false;
+    });
   }
 
   /** The offset below which the topic's present retention would delete. */

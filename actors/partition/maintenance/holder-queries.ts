@@ -14,7 +14,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queue.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import {
@@ -84,7 +84,7 @@ export class HolderQueries {
         timer.cancel();
         then();
       };
-      const timer = this.#context.after(readsPages ? READING_TIMEOUT_MS : TIMEOUT_MS, resume(end));
+      const timer = this.#context.after(readsPages ? READING_TIMEOUT_MS : TIMEOUT_MS, end);
       this.#onAnswer = (answer) => {
         const { lowest, erasure } = answer;
         this.#popGroups.answered(answer);

@@ -3,7 +3,7 @@
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { lookupAddress } from '../../lookup/contract.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 
 const INTERVAL_MS = 1_000;
 
@@ -24,10 +24,7 @@ export class KeyIndexNotifier {
   advance(): void {
     if (this.#isPending || this.#version === this.#notified) return;
     this.#isPending = true;
-    this.#context.after(
-      INTERVAL_MS,
-      resume(() => this.#notify()),
-    );
+    this.#context.after(INTERVAL_MS, () => this.#notify());
   }
 
   /** Grows with every commit, flush, deletion and compaction; -1 while the index is off. */

@@ -25,7 +25,7 @@ import { COPIED_LOGS } from '../../../src/model/mirror/state.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import { isCompacted, isTiered, mayExpire, segmentMsOf, type TopicSettings } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, Reclaim } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
 import type { OwnerGuard } from '../write/owner-guard.ts';
@@ -206,10 +206,7 @@ export class PartitionMaintenance {
 
   #scheduleIdleCheck(): void {
     this.#idleTimer = true;
-    this.#context.after(
-      IDLE_MS,
-      resume(() => this.#checkIdle()),
-    );
+    this.#context.after(IDLE_MS, () => this.#checkIdle());
   }
 
   /** Runs after each turn: enforces retention after a segment roll, and the limits of the heap. */
@@ -278,10 +275,7 @@ export class PartitionMaintenance {
     const quarter = settings.retentionMs < 0 ? RETENTION_MS_MAX : Math.floor(settings.retentionMs / 4);
     const most = isCompacted(settings) ? Math.min(COMPACTION_MS_MAX, segmentMsOf(settings)) : RETENTION_MS_MAX;
     this.#nextCheck?.cancel();
-    this.#nextCheck = this.#context.after(
-      Math.min(most, Math.max(RETENTION_MS_MIN, quarter)),
-      resume(() => this.#check()),
-    );
+    this.#nextCheck = this.#context.after(Math.min(most, Math.max(RETENTION_MS_MIN, quarter)), () => this.#check());
   }
 
   #check(): void {

@@ -60,9 +60,6 @@ export class PartitionScrub {
 
   #continueAt(next: Offset): void {
     this.#next = next;
-    this.#context.after(
-      PAUSE_MS,
-      resume(() => this.run()),
-    );
+    this.#context.after(PAUSE_MS, () => this.run());
   }
 }

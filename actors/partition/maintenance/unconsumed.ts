@@ -10,7 +10,7 @@ import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import {
   queueCoordinatorAddress,
@@ -133,7 +133,7 @@ export class UnconsumedRetention {
     if (round.isEarly)
       rollToReclaim(log, unneededTo, this.#context.now(), this.#rollsAnySize && round.lowest > (log.active?.base ?? 0));
     this.#pausing = true;
-    this.#after(ROUND_INTERVAL_MS, () => {
+    this.#context.after(ROUND_INTERVAL_MS, () => {
       this.#pausing = false;
     });
   }
@@ -169,15 +169,11 @@ export class UnconsumedRetention {
       coordinators.push(leaderAddress(metadata, key, coordinatorAddress));
     this.#round = { query, expired, isEarly, missing: coordinators.length, lowest: query.end, counted: query.end };
     for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
-    this.#after(ROUND_TIMEOUT_MS, () => {
+    this.#context.after(ROUND_TIMEOUT_MS, () => {
       if (this.#round?.query !== query) return;
       this.#round = null;
       this.#requested = true;
     });
-  }
-
-  #after(ms: number, run: () => void): void {
-    this.#context.after(ms, resume(run));
   }
 
   get #bytesMax(): number {

@@ -121,10 +121,7 @@ export class PackedRecords {
   #retry(reason: Fault | null, done: () => void): void {
     const { partition } = this.#log;
     if (reason !== null) this.#context.log.error({ partition, error: reason.message }, 'merge postponed');
-    this.#context.after(
-      reason === null ? MEMORY_RETRY_MS : DISK_RETRY_MS,
-      resume(() => this.load(done)),
-    );
+    this.#context.after(reason === null ? MEMORY_RETRY_MS : DISK_RETRY_MS, () => this.load(done));
   }
 
   /** Gives each chunk the earlier bytes of its first block, which it has lacked while they were only in a pack. */

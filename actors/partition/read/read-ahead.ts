@@ -8,7 +8,7 @@ import type { Segment } from '../../../src/core/log/partition/segment.ts';
 import { batchEnd, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PageCachePolicy } from './page-cache-policy.ts';
 
 /** Whole batches; the receiver releases the arena reference. */
@@ -259,10 +259,7 @@ export class ReadAhead {
 
   #scheduleExpiry(): void {
     this.#expiryScheduled = true;
-    this.#context.after(
-      HELD_MS,
-      resume(() => this.#expire()),
-    );
+    this.#context.after(HELD_MS, () => this.#expire());
   }
 
   #expire(): void {

@@ -267,13 +267,10 @@ export class ReadHandler {
   #announceEndSoon(): void {
     if (this.#isNewEndDue) return;
     this.#isNewEndDue = true;
-    this.#context.after(
-      NEW_END_DELAY_MS,
-      resume(() => {
-        this.#isNewEndDue = false;
-        this.#watchers = this.#watchers.filter((watcher) => !this.#hasOldEnd(watcher.message) || this.#fire(watcher));
-      }),
-    );
+    this.#context.after(NEW_END_DELAY_MS, () => {
+      this.#isNewEndDue = false;
+      this.#watchers = this.#watchers.filter((watcher) => !this.#hasOldEnd(watcher.message) || this.#fire(watcher));
+    });
   }
 
   /** Returns true if the watch continues. A partition with a remote store checks each read, so its watchers send their own. */

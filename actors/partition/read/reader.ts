@@ -365,11 +365,7 @@ export function readTailBlock(
   const [segment, at] = [log.active, log.tailBlockPosition];
   if (segment === undefined) return;
   reader.block(segment, at, segment.bytes - at, (problem, bytes) => {
-    if (problem?.code === 'OVERLOADED')
-      context.after(
-        RETRY_MS,
-        resume(() => readTailBlock(context, log, reader, done)),
-      );
+    if (problem?.code === 'OVERLOADED') context.after(RETRY_MS, () => readTailBlock(context, log, reader, done));
     else if (problem !== null && problem.code !== 'DATA_DAMAGED')
       throw new Error(`failed to read the tail block: ${problem.message}`);
     else {

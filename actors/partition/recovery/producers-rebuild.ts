@@ -13,7 +13,7 @@ import { Producers, type ProducersSnapshot } from '../../../src/core/log/produce
 import { salvage } from '../../../src/core/log/producers/salvage.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import { PageCachePolicy } from '../read/page-cache-policy.ts';
 import { ReadAheadBudget } from '../read/read-ahead.ts';
 import { PartitionReader, type Piece } from '../read/reader.ts';
@@ -222,11 +222,7 @@ function readProducers(
         else if (damageAt(log, offset) !== null) readFrom(offset);
         else if (tries === TRIES_MAX)
           throw new Error(`failed to read segment ${segment.base} to rebuild producer state`);
-        else
-          context.after(
-            RETRY_MS,
-            resume(() => readFrom(offset, tries + 1)),
-          );
+        else context.after(RETRY_MS, () => readFrom(offset, tries + 1));
       });
   };
   readFrom(from);

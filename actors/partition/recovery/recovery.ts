@@ -409,20 +409,13 @@ export class PartitionRecovery {
 
   #loadPacks(): void {
     this.#hasLoadedPacks = true;
-    this.#await(() =>
-      this.#packed.load(() =>
-        this.#context.after(
-          0,
-          resume(() => this.#resume()),
-        ),
-      ),
-    );
+    this.#await(() => this.#packed.load(() => this.#context.after(0, () => this.#resume())));
   }
 
   #awaitMemory(retry: () => void): void {
     const { node, shard } = this.#context;
     this.#context.send(journalAddress(node, shard), { type: 'starved' });
-    this.#context.after(MEMORY_RETRY_MS, resume(retry));
+    this.#context.after(MEMORY_RETRY_MS, retry);
   }
 
   #await(wait: () => void): void {
@@ -465,10 +458,7 @@ export class PartitionRecovery {
     if (place) this.#readSegment(place, entry.position, entry.length, verify);
     else {
       verify(null);
-      this.#context.after(
-        0,
-        resume(() => this.#resume()),
-      );
+      this.#context.after(0, () => this.#resume());
     }
     this.#busy = true;
   }

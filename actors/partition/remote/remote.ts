@@ -13,7 +13,7 @@ import type { EmitMetric } from '../../../src/model/metrics.ts';
 import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention, remoteFault } from '../../../src/model/remote.ts';
 import { isTiered, mayExpire, type TopicSettings, usesRemoteStore } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 import type { Parts } from '../parts.ts';
 import { skipOffsets } from '../write/skip-offsets.ts';
@@ -226,9 +226,6 @@ export class PartitionRemote implements RemoteBounds {
 
   /** Gives an idle partition the turns in which {@link advance} runs. */
   #tick(): void {
-    this.#context.after(
-      Math.min(RETRY_MS, this.#intervalMs),
-      resume(() => this.#tick()),
-    );
+    this.#context.after(Math.min(RETRY_MS, this.#intervalMs), () => this.#tick());
   }
 }

@@ -138,7 +138,7 @@ export class MarkWriter {
       this.#isSyncDue = false;
       this.#context.disk.sync(file, IGNORE_RESULT);
     };
-    this.#context.after(SYNC_MS, resume(sync));
+    this.#context.after(SYNC_MS, sync);
   }
 
   /** A mark that lags is still true, so a failing disk delays neither writes nor a stop. */
@@ -148,7 +148,7 @@ export class MarkWriter {
   }
 
   #continueAfter(ms: number): void {
-    this.#context.after(ms, resume(this.#continue));
+    this.#context.after(ms, this.#continue);
   }
 
   readonly #continue = (): void => {

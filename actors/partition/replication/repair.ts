@@ -164,10 +164,7 @@ export class PartitionRepair {
     run.maxTimestamp = Math.max(run.maxTimestamp, packed.maxTimestamp);
     // The timer keeps many small ranges from nesting their callbacks.
     run.output.add(packed.bytes, packed.entries, (error) =>
-      this.#context.after(
-        0,
-        resume(() => (error === null ? this.#copyNext(run) : this.#abort(run, error.message))),
-      ),
+      this.#context.after(0, () => (error === null ? this.#copyNext(run) : this.#abort(run, error.message))),
     );
   }
 
@@ -221,11 +218,8 @@ export class PartitionRepair {
 
   #backOff(ms: number): void {
     this.#isBackingOff = true;
-    this.#context.after(
-      ms,
-      resume(() => {
-        this.#isBackingOff = false;
-      }),
-    );
+    this.#context.after(ms, () => {
+      this.#isBackingOff = false;
+    });
   }
 }

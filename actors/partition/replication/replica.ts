@@ -15,7 +15,7 @@ import { type ClusterInfo, nodesOf, type PartitionPlacement } from '../../../src
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 import type { Parts, RequestHandler, RunningReplica } from '../parts.ts';
@@ -470,7 +470,7 @@ export class PartitionReplica implements RunningReplica {
       this.close(this.#notLeader());
       this.#context.stop();
     };
-    this.#context.after(UNUSED_MS, resume(check));
+    this.#context.after(UNUSED_MS, check);
   }
 
   #restart(origin: LogOrigin | null): void {

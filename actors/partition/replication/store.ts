@@ -140,7 +140,7 @@ export class PartitionStore implements ReplicaStore {
     else {
       // Only retention frees the memory of an in-memory log.
       if (!this.log.inMemory) context.send(journalAddress(context.node, context.shard), { type: 'hurry' });
-      context.after(MEMORY_RETRY_MS, resume(done));
+      context.after(MEMORY_RETRY_MS, done);
     }
   }
 
@@ -275,7 +275,7 @@ export class PartitionStore implements ReplicaStore {
             { file: path, error },
             'failed to set committed records aside; keeping the replica as it is',
           );
-          context.after(SET_ASIDE_RETRY_MS, resume(release));
+          context.after(SET_ASIDE_RETRY_MS, release);
         }
       });
     }
@@ -326,10 +326,7 @@ export class PartitionStore implements ReplicaStore {
         return;
       }
       context.log.error({ partition, error }, 'partition write failed (checkpoint)');
-      context.after(
-        DISK_RETRY_MS,
-        resume(() => this.#write(bytes, done)),
-      );
+      context.after(DISK_RETRY_MS, () => this.#write(bytes, done));
     };
     this.busy = true;
     this.#parts.writer.snapshot((written) => {

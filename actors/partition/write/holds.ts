@@ -4,7 +4,7 @@
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
-import { type Continuation, resume } from '../../messaging/continuation.ts';
+import type { Continuation } from '../../messaging/continuation.ts';
 
 export class Holds {
   readonly #context: Context<Continuation>;
@@ -24,10 +24,7 @@ export class Holds {
   /** Holds the log at its high watermark, for at most `ms`. */
   add(holder: string, ms: number): void {
     this.#holds.set(holder, { at: this.#log.highWatermark, epoch: this.#log.epoch });
-    this.#context.after(
-      ms,
-      resume(() => this.#holds.delete(holder)),
-    );
+    this.#context.after(ms, () => this.#holds.delete(holder));
   }
 
   /** An owner that replays the log learns of its records without an acknowledgement. */

@@ -5,7 +5,7 @@ import { notePacked, packables } from '../../../src/core/log/partition/packing.t
 import { CHUNK_BYTES_FIRST } from '../../../src/core/log/partition/partition-log.ts';
 import { FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type JournalRequest, type JournalResponse, journalAddress } from '../../journal/contract.ts';
-import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
+import { type Continuation, IGNORE_RESULT } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';
 
 type Response<Type> = JournalResponse & { readonly type: Type };
@@ -126,7 +126,7 @@ export class PartitionPacking {
     const saveProducers = (): void =>
       writer.snapshot((written) => {
         if (written) load();
-        else this.#context.after(SNAPSHOT_RETRY_MS, resume(saveProducers));
+        else this.#context.after(SNAPSHOT_RETRY_MS, saveProducers);
       });
     this.#isLoading = true;
     log.packState = 'loading';

@@ -56,12 +56,9 @@ export class SpareSegment {
 
   #await(end: Offset): void {
     this.#from = end;
-    this.#context.after(
-      KEPT_MS,
-      resume(() => {
-        if (this.#from === end) this.drop();
-      }),
-    );
+    this.#context.after(KEPT_MS, () => {
+      if (this.#from === end) this.drop();
+    });
   }
 
   drop(): void {

@@ -264,13 +264,10 @@ export class PartitionWriter {
 
   #backOff(): void {
     this.#backingOff = true;
-    this.#context.after(
-      RETRY_MS,
-      resume(() => {
-        this.#backingOff = false;
-        this.#events.progressed();
-      }),
-    );
+    this.#context.after(RETRY_MS, () => {
+      this.#backingOff = false;
+      this.#events.progressed();
+    });
   }
 
   #perform(work: Work, done: OnDisk): void {
@@ -582,13 +579,10 @@ class FlushPauses {
     const ms = this.#pace.pauseMs;
     if (ms === 0 || this.#paused) return;
     this.#paused = true;
-    this.#context.after(
-      ms,
-      resume(() => {
-        this.#paused = false;
-        this.#onResume();
-      }),
-    );
+    this.#context.after(ms, () => {
+      this.#paused = false;
+      this.#onResume();
+    });
   }
 
   /** Disables pauses for shutdown. */
