@@ -124,7 +124,8 @@ const COUNTERS: Readonly<Record<keyof QueueTotals, CounterName>> = {
  * A change reaches the log in one of two ways. Definitions, bindings, moves and the records of extensions are proposed: the
  * record is applied and logged. Routing, leases and acks change the state directly, and only mark the queue or the offset as
  * changed. A checkpoint later turns all marked changes into records. `Checkpoints` chooses when that happens if no caller
- * asks for it. A caller whose response must survive a failover waits with `whenLogged` or `whenCommitted`.
+ * asks for it. A caller whose response must survive a crash waits with `whenCommitted`. `whenLogged` is for leases and acks,
+ * which need no fsync if their topics have the durability `interval`.
  *
  * What always holds:
  * - Every write ends with a checkpoint, so the log describes one moment: its queues and its routed offsets agree on which

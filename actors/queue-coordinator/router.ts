@@ -69,7 +69,8 @@ export interface Screen {
  *   an undo keep their offsets, and have no source.
  *
  * `Source` owns the order of records and advances the offsets, `Barriers` the waits for routing to catch up, and the `Screen`
- * the duplicates of jobs. Length limits belong in `Queue.enqueue`, and deliveries in `Dispatcher`.
+ * the duplicates of jobs. Length limits belong in `Queue.enqueue`, and deliveries in `Dispatcher`. With `Selections`, a
+ * source passes over the records that concern no follower here, so the router does not see every record.
  */
 export class Router {
   screen: Screen | null = null;

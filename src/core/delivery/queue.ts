@@ -148,6 +148,7 @@ export function creditOf({ credit, sharedCredit = credit }: Consumer): number {
  *   ack                        finished; a job is `dead` until its result is on its way
  *   nack, or a lost lease      `ready`, or `delayed` for a nack's backoff (`#retry`)
  *   ...on the last delivery    discarded or `parked`, as the setting `poison` says
+ *   a lost lease of a job      like a release, if its handler had not begun or it may still stall (`stallsMax`)
  *   release                    `ready` or `delayed`, and the delivery does not count
  *   reject                     discarded
  *

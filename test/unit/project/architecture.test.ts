@@ -184,7 +184,7 @@ const importRules: readonly ImportRule[] = [
       'actors/(?!(mqtt|amqp|rocketmq)/)',
       'actors/\\w+/(contract|coordinator/translation)\\.ts$',
       'src/(model|requests|protocols|core)/',
-      'runtime/(actor|ports)\\.ts$',
+      'runtime/(actor|ask|ports)\\.ts$',
     ],
     others: [],
     why: 'each protocol translates its own records for a mirror',

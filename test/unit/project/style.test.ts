@@ -37,8 +37,9 @@ const hiddenTests: Rule = ({ path }, { program }) => {
   return found;
 };
 
-/** A condition or table, and the code that depends on it. A counted loop only sets the number of seeds. */
+/** A condition or table, and the code that depends on it. A counted loop, like `seedsUpTo`, only sets the number of seeds. */
 function branchOf(node: Shape): [condition?: unknown, guarded?: unknown] {
+  if (node.type === 'ForOfStatement' && namesIn((node.right as Shape).callee).includes('seedsUpTo')) return [];
   if (node.type === 'ForOfStatement') return [node.right, node.body];
   if (node.type === 'LogicalExpression') return [node.left, node.right];
   return [node.test, [node.consequent, node.alternate]];
