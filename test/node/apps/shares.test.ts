@@ -522,7 +522,9 @@ for (const [budget, fillers] of Object.entries(FILLERS))
       await t.notThrowsAsync(filler.add(modest, freshName(modest), filler.sizes?.at(-1) ?? 1));
       if (filler.release === undefined) return;
       await filler.release(one);
-      await until(() => filler.add(one, freshName(one), filler.sizes?.[0] ?? 1).then(() => true));
+      await until(() => filler.add(one, freshName(one), filler.sizes?.[0] ?? 1).then(() => true), {
+        retryErrors: true,
+      });
     });
 
 const HEAP_BUDGETS: readonly SharedBudgetName[] = [
