@@ -327,6 +327,10 @@ export class PartitionMaintenance {
     this.#unsealed = rolled === undefined || inMemory || isSealed(rolled) ? null : rolled;
   }
 
+  get #keepsConsumed(): boolean {
+    return this.#keepsRecords || this.#parts.mirror.isReadOnly || this.#hasReports;
+  }
+
   #retainUnconsumed(): void {
     const { log, identity, init } = this.#parts;
     this.unconsumed ??= new UnconsumedRetention(this.#context, {
@@ -334,8 +338,9 @@ export class PartitionMaintenance {
       identity,
       metadata: init.metadata,
       expiredTo: () => this.#hidden.expiredTo,
+      isKept: () => this.#keepsConsumed,
       deleteBefore: (offset) => {
-        const isKept = this.#keepsRecords || this.#parts.mirror.isReadOnly || this.#hasReports;
+        const isKept = this.#keepsConsumed;
         if (this.expires && mayExpire(log.settings) && !isKept && this.#hidden.follow()) this.#deleteConsumed(offset);
         this.#segmentsSeen = log.segments.length;
       },

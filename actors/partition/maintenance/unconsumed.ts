@@ -26,6 +26,8 @@ export interface UnconsumedOwner {
   readonly metadata: ShardMetadata;
   /** The offset below which a shortened retention hides records, once they are consumed. */
   expiredTo(): number;
+  /** Nothing may be deleted, for example because a mirror writes the log, whose consumers are still at the source. */
+  isKept(): boolean;
   deleteBefore(offset: number): void;
 }
 
@@ -34,6 +36,8 @@ interface Round {
   readonly expired: number;
   /** Consumed records go although they have not expired. */
   readonly isEarly: boolean;
+  /** The answers may then lack consumers that have arrived since, as in a promotion. */
+  readonly wasKept: boolean;
   missing: number;
   lowest: number;
   counted: number;
@@ -118,7 +122,7 @@ export class UnconsumedRetention {
     this.#popGroups.answered(answer);
     if (--round.missing > 0) return;
     this.#round = null;
-    if (this.#popGroups.hasLostQueue) {
+    if (this.#popGroups.hasLostQueue || (round.wasKept && !this.#owner.isKept())) {
       this.request();
       return;
     }
@@ -167,7 +171,9 @@ export class UnconsumedRetention {
     );
     for (let key = 1; identity !== null && key <= GROUP_PARTITIONS; key++)
       coordinators.push(leaderAddress(metadata, key, coordinatorAddress));
-    this.#round = { query, expired, isEarly, missing: coordinators.length, lowest: query.end, counted: query.end };
+    const wasKept = this.#owner.isKept();
+    const { end } = query;
+    this.#round = { query, expired, isEarly, wasKept, missing: coordinators.length, lowest: end, counted: end };
     for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     this.#context.after(ROUND_TIMEOUT_MS, () => {
       if (this.#round?.query !== query) return;
