@@ -79,7 +79,7 @@ test('read caches and files are released once a consumer has caught up', (t) => 
   t.not(held(world)?.leases, 0);
   t.not(held(world)?.files, 0);
   wait(world);
-  t.like(held(world), { arenaRefs: 0, files: 0 });
+  t.like(held(world), { leases: 0, files: 0 });
 });
 
 test('producer state is bounded across partitions', (t) => {
