@@ -96,7 +96,7 @@ const DRAIN_FLUSH_MS_MAX = 6_000;
  * - `draining`: follows `ready` at shutdown. Refuses writes, flushes the log, marks the manifest clean and stops.
  * - `gone`: the topic was deleted, which can happen in any state. Refuses requests, deletes the directory and stops.
  *
- * The actor never returns to an earlier state. If the journal terminates or a segment fails, it crashes and recovers anew.
+ * The actor never returns to an earlier state. If the journal terminates or a segment fails, it crashes and recovers.
  *
  * Invariants:
  * - The parts exist from `listing` on, and the replica of a cluster node from `ready` on. Each is created once.

@@ -64,7 +64,7 @@ export type Work =
  * index, and update the manifest if the segment is new or sealed. Only then is {@link reached} true, and the journal may
  * discard the batches.
  *
- * After an I/O error, the writer calls {@link again} to write a segment's unsynced bytes anew, or {@link fail} to give the
+ * After an I/O error, the writer calls {@link again} to rewrite a segment's unsynced bytes, or {@link fail} to give the
  * segment up. A failed log writes no more batches: it indexes what is fsynced, seals the segment there, and is {@link over}.
  *
  * Invariants:
