@@ -291,7 +291,7 @@ test('a recreated topic is not copied into the old one, and can be copied again'
   await old.admin.deleteTopic('again');
   await old.admin.createTopic('again');
   await withWire(old.kafkaPort, (wire) => append(wire, 'again', batch({ values: ['x', 'y'] })));
-  await until(async () => (await problemOf(own.client, 'again')).cause === 'recreated');
+  await problemOf(own.client, 'again', 'recreated');
   t.deepEqual(await recordsIn(own.client, 'again'), ['0:first']);
   t.is((await own.run('verify', 'again')).code, 5);
   await own.mirrors.pause('again');

@@ -52,7 +52,7 @@ test('its start follows a shortened retention and the undo, also after it was ov
   await primary.send('orders', 'd');
   await startsAt(primary, 4);
   await standby.mirrors.resume('dr');
-  t.is((await problemOf(standby.client, 'dr')).cause, 'overtaken');
+  t.is((await problemOf(standby.client, 'dr', 'overtaken')).topic, 'orders');
 
   await run(primary, undoOf(mistake));
   await startsAt(standby, 0);
@@ -76,7 +76,7 @@ test('it continues when a deleted topic returns, and has its queue and group whe
   await consume(primary);
   await isEqual();
   const mistake = await run(primary, 'topic delete orders --yes');
-  t.is((await problemOf(standby.client, 'dr')).cause, 'deleted');
+  t.is((await problemOf(standby.client, 'dr', 'deleted')).topic, 'orders');
   await run(primary, undoOf(mistake));
   const reset = await run(primary, 'group reset billing --topic orders --to end');
   await until('the reset to be copied', async () => (await offsetAt(standby)) === 3);
@@ -95,9 +95,7 @@ test('it continues when a deleted topic takes its name back from a newer one', a
   const mistake = await run(primary, 'topic delete orders --yes');
   await primary.admin.createTopic('orders');
   await primary.send('orders', 'd');
-  await until('the copy to see the newer topic', async () =>
-    (await standby.mirrors.status('dr')).problems.some(({ cause }) => cause === 'recreated'),
-  );
+  await problemOf(standby.client, 'dr', 'recreated');
   t.is((await run(primary, undoOf(mistake))).code, 0);
   await until('the newer record', async () => (await recordsIn(standby.client, 'orders')).length === 4);
   await isEqual();
@@ -135,7 +133,7 @@ test('after a final deletion, the primary copies the topic back, and its queue s
   await isEqual();
   await until(async () => (await offsetAt(standby)) === 1, { retryErrors: true });
   await run(primary, undoOf(await run(primary, 'topic delete orders --yes')).replace('apply', 'forget'));
-  await until(async () => (await problemOf(standby.client, 'dr')).cause === 'deleted');
+  await problemOf(standby.client, 'dr', 'deleted');
 
   // The commands of the guide to mistakes.
   for (const words of [`mirror create back --from ${standby.from} --topics orders`, 'mirror promote back'])

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cli } from '../../../src/cli/index.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
+import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
 import { testConsole, testDependencies } from '../console.ts';
 import { Wire } from '../kafka/wire.ts';
@@ -67,5 +68,12 @@ export async function recordsIn(client: Client, topic: string): Promise<string[]
 export const caughtUp = (client: Client, name: string) =>
   until(`the mirror ${name} to catch up`, async () => (await client.admin().mirrors.status(name)).lagRecords === 0);
 
-export const problemOf = (client: Client, name: string) =>
-  until(`a problem of the mirror ${name}`, async () => (await client.admin().mirrors.status(name)).problems[0]);
+/**
+ * Waits for a mirror's first problem, or until the first one has the given cause. A fetch can fail on a change at the
+ * source before the mirror has listed the source's topics and knows the cause.
+ */
+export const problemOf = (client: Client, name: string, cause?: MirrorProblem['cause']) =>
+  until(`${cause === undefined ? 'a problem' : `the problem ${cause}`} of the mirror ${name}`, async () => {
+    const [first] = (await client.admin().mirrors.status(name)).problems;
+    return cause === undefined || first?.cause === cause ? first : undefined;
+  });
