@@ -17,7 +17,7 @@ const HELP = `Usage: npm run simulate:planted -- [options]
 Plants each bug in a copy of the sources and reports the seed or test that catches it. The seed that caught a bug
 last time is tried first.
 
-  --only TEXT  plant only the bugs whose name or file contains this text:
+  --only TEXT  plant only the bugs whose name or file contains this text; may be given several times:
 ${PLANTED_BUGS.map(({ name }) => `               ${name}`).join('\n')}
   --seeds N    maximum seeds to search per bug (default 200)
   --record     save the seeds that caught the bugs`;
@@ -26,7 +26,7 @@ const { values } = orRefuse(() =>
   parseArgs({
     options: {
       seeds: { type: 'string', default: '200' },
-      only: { type: 'string', default: '' },
+      only: { type: 'string', multiple: true, default: [''] },
       record: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
@@ -117,8 +117,11 @@ function flagsOf({ workload, cluster, mode = 'cluster' }: PlantedBug): string[] 
 }
 
 function main(): boolean {
-  const bugs = PLANTED_BUGS.filter(({ name, file }) => name.includes(values.only) || file.includes(values.only));
-  if (bugs.length === 0) refuse(`--only is ${values.only}; no bug has that in its name or file`);
+  const matches = ({ name, file }: PlantedBug, text: string): boolean => name.includes(text) || file.includes(text);
+  for (const text of values.only)
+    if (!PLANTED_BUGS.some((bug) => matches(bug, text)))
+      refuse(`--only is ${text}; no bug has that in its name or file`);
+  const bugs = PLANTED_BUGS.filter((bug) => values.only.some((text) => matches(bug, text)));
   const checkout = new Checkout();
   let missed = 0;
   for (const bug of bugs) {
