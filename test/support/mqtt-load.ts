@@ -18,11 +18,12 @@ export interface Load {
   readonly window: number;
   /** Gives a name several subscribers, one for each filter. By default one subscribes to the name itself. */
   readonly filtersOf?: (name: string, index: number) => readonly string[];
-  /** How many of them get each message; a power of two. Default: 1. */
+  /** How many of them get each message. Default: 1. */
   readonly copies?: number;
+  /** Default: 100. */
+  readonly payloadBytes?: number;
 }
 
-const PAYLOAD_BYTES = 100;
 const [CONNACK, SUBACK, PUBACK] = [0x20, 0x90, 0x40];
 const onread = readingInto(Buffer.allocUnsafe(256 * KIB));
 
@@ -84,6 +85,7 @@ interface Publisher {
   extra: number;
   sent: number;
   acknowledged: number;
+  /** Counts each copy. */
   delivered: number;
 }
 
@@ -92,6 +94,7 @@ export class LoadGenerator {
   readonly #clients: Client[] = [];
   readonly #publishers: Publisher[] = [];
   readonly #prefix: string;
+  readonly #payloadBytes: number;
   readonly #packetBytes: number;
   readonly #failure = Promise.withResolvers<never>();
   /** How many messages each publisher may have sent. */
@@ -103,6 +106,7 @@ export class LoadGenerator {
   private constructor(load: Load, name: string) {
     this.#prefix = `${name}/`;
     this.#load = load;
+    this.#payloadBytes = load.payloadBytes ?? 100;
     this.#packetBytes = this.#packet(0).length;
     this.#failure.promise.catch(() => undefined);
   }
@@ -163,7 +167,7 @@ export class LoadGenerator {
   }
 
   #packet(publisher: number): Buffer {
-    const payload = Buffer.alloc(PAYLOAD_BYTES, 'x');
+    const payload = Buffer.alloc(this.#payloadBytes, 'x');
     payload.writeUInt16BE(publisher);
     const { qos } = this.#load;
     return generate({
@@ -214,8 +218,8 @@ export class LoadGenerator {
     const publisherAt = (payload: number): Publisher =>
       this.#publishers[((bytes[payload] as number) << 8) | (bytes[payload + 1] as number)] as Publisher;
     const acks = Buffer.allocUnsafe(4 * count * this.#load.qos);
-    for (let index = 0, payload = size - PAYLOAD_BYTES; index < count; index++, payload += size) {
-      this.#count(publisherAt(payload), 1 - this.#load.qos, 1 / (this.#load.copies ?? 1));
+    for (let index = 0, payload = size - this.#payloadBytes; index < count; index++, payload += size) {
+      this.#count(publisherAt(payload), 1 - this.#load.qos, 1);
       if (acks.length > 0)
         acks.writeUInt32BE(
           0x4002_0000 | ((bytes[payload - 2] as number) << 8) | (bytes[payload - 1] as number),
@@ -223,28 +227,30 @@ export class LoadGenerator {
         );
     }
     if (acks.length > 0) client.send(acks);
-    for (let index = 0, payload = size - PAYLOAD_BYTES; index < count; index++, payload += size)
+    for (let index = 0, payload = size - this.#payloadBytes; index < count; index++, payload += size)
       this.#fill(publisherAt(payload));
   }
 
   #count(publisher: Publisher, acknowledged: number, delivered: number): void {
-    const before = completedBy(publisher);
+    const before = this.#completedBy(publisher);
     publisher.acknowledged += acknowledged;
     publisher.delivered += delivered;
-    this.completed += completedBy(publisher) - before;
+    this.completed += this.#completedBy(publisher) - before;
     if (this.completed === this.#allowed * this.#load.publishers) this.#finished?.();
   }
 
   #fill(publisher: Publisher): void {
     const { client, packets, sent } = publisher;
-    const count = Math.min(this.#allowed + publisher.extra, completedBy(publisher) + this.#load.window) - sent;
+    const count = Math.min(this.#allowed + publisher.extra, this.#completedBy(publisher) + this.#load.window) - sent;
     if (count <= 0) return;
     const size = this.#packetBytes;
     for (let index = 0; index < count * this.#load.qos; index++)
-      packets.writeUInt16BE(1 + ((sent + index) % 0xffff), (index + 1) * size - PAYLOAD_BYTES - 2);
+      packets.writeUInt16BE(1 + ((sent + index) % 0xffff), (index + 1) * size - this.#payloadBytes - 2);
     publisher.sent += count;
     client.send(count * size === packets.length ? packets : packets.subarray(0, count * size));
   }
-}
 
-const completedBy = ({ acknowledged, delivered }: Publisher): number => Math.min(acknowledged, Math.floor(delivered));
+  #completedBy({ acknowledged, delivered }: Publisher): number {
+    return Math.min(acknowledged, Math.floor(delivered / (this.#load.copies ?? 1)));
+  }
+}

@@ -62,6 +62,21 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
     peer: servers.mosquitto,
     floor: servers.mqttFloor,
   },
+  pipelined: {
+    about: '10 publishers at QoS 1 with 100 messages in flight each, 10 subscribers',
+    load: loads.mqtt(loads.pairs(10, 100)),
+    peer: (site) => servers.mosquitto(site, true),
+  },
+  'fan-out': {
+    about: 'one publisher at QoS 1 with 20 messages in flight, 1,000 subscribers that each get all',
+    load: loads.mqtt({ ...loads.pairs(1, 20), filtersOf: (name) => Array(1_000).fill(name), copies: 1_000 }),
+    peer: (site) => servers.mosquitto(site, true),
+  },
+  large: {
+    about: '10 publishers of 100 kB at QoS 1 with 4 messages in flight each, 10 subscribers',
+    load: loads.mqtt({ ...loads.pairs(10, 4), payloadBytes: 100_000 }),
+    peer: (site) => servers.mosquitto(site, true),
+  },
   amqp: {
     about: '200 publishers that wait for each confirm and delivery, 10 queues',
     load: loads.amqpPublishers({ publishers: 200, queues: 10, unconfirmed: 1, undelivered: 1 }),

@@ -63,15 +63,18 @@ export const kafkaCluster: StartServer = async ({ tools }) => {
   return { ...cluster, pids: cluster.pids(), hasAccounts: true };
 };
 
-/** Without the last two settings, Mosquitto would wait for Nagle's timer and for each subscriber's window of 20. */
-export const mosquitto = async ({ below, env }: Omit<Site, 'tools'>): Promise<Server> => {
+/**
+ * Without the last two settings, Mosquitto would wait for Nagle's timer and for each subscriber's window of 20.
+ * @param usesNagle suits clients that pipeline, because the kernel then joins Mosquitto's many small writes.
+ */
+export const mosquitto = async ({ below, env }: Omit<Site, 'tools'>, usesNagle = false): Promise<Server> => {
   const [folder, port] = [mkdtempSync(join(below, 'mosquitto-')), await freePorts()];
   const settings = [
     `user ${userInfo().username}`,
     `pid_file ${join(folder, 'pid')}`,
     `listener ${port} 127.0.0.1`,
     'allow_anonymous true',
-    'set_tcp_nodelay true',
+    `set_tcp_nodelay ${!usesNagle}`,
     'max_inflight_messages 1000',
   ];
   writeFileSync(join(folder, 'conf'), `${settings.join('\n')}\n`);
