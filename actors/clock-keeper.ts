@@ -2,6 +2,11 @@
  * Keeps the broker's time. A standalone node follows its machine's clock, a controller the majority of the members' clocks,
  * and every other node the controller. A step is only followed once it has lasted. Kind `clock-keeper`, started with the
  * node; see docs/contributing/time.md.
+ *
+ * A new cluster has no agreed time yet. Its nodes register with the node that creates it without waiting for the time, and
+ * that controller sets the time from their machines' clocks. They can therefore become leaders before they have the
+ * cluster's time, but do not report that they are ready until they have it.
+ *
  * Lives on: shard 0. View: this node's clock, and on the controller those of all nodes.
  */
 import type { Actor, Address, Context, PeersChanged } from '../runtime/actor.ts';

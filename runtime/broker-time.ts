@@ -15,7 +15,21 @@ export interface MachineClock {
 /** The broker's time went forward by `by` ms, and was `to` afterwards. */
 export type ForwardStep = readonly [to: number, by: number];
 
-/** Producers whose clocks were `lagMs` behind, because they had not taken a step, may have sent messages with timestamps up to `until`. */
+/**
+ * Producers whose clocks were `lagMs` behind, because they had not taken a step, may have sent messages with timestamps up
+ * to `until`.
+ *
+ * A stored timestamp does not always show which clock it came from. Suppose that the broker steps from 12:00 to 13:00, and
+ * a producer keeps the old time. At 14:10, that producer stamps a message with 13:10. Later, this message looks just like
+ * one that a producer with the new time sent an hour before.
+ *
+ * At its arrival, however, the timestamp is behind the broker's time by the size of the step, within a tolerance of two
+ * minutes, or half the step if that is less. The broker notes that lag, and the latest timestamp that has arrived with it.
+ * Every message whose timestamp is not later than the noted one, plus the tolerance, has its expiry extended by the lag.
+ *
+ * The clock keepers exchange this note, which takes some seconds to reach the other nodes and the plugins' processes. So
+ * whenever those check a message's expiry, they also apply the same test themselves.
+ */
 export type OldTime = readonly [until: number, lagMs: number];
 
 /** What a node remembers for its next start. */

@@ -1,6 +1,10 @@
 /**
  * A connection's produce requests: hands each to the shard's produce stage, and sends the responses. It keeps them in a
  * linked list, because touching a connection's own tables costs more than all the rest of a small request.
+ *
+ * A request with `acks=0` gets no response, but still counts as in flight until it is stored. A connection may have only a
+ * limited number of requests in flight, so this slows its client down to the pace of the disk. A shutdown waits up to 2 s
+ * for such requests.
  */
 
 import type { ArenaRef, Context } from '../../runtime/actor.ts';

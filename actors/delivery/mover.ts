@@ -1,4 +1,10 @@
-/** Appends messages exactly once on behalf of a state log's owner. See src/core/delivery/move.ts for the logged state. */
+/**
+ * Appends messages exactly once on behalf of a state log's owner. See src/core/delivery/move.ts for the logged state.
+ *
+ * On a standalone node, the move of a small batch of QoS 2 messages saves one fsync if the state log and the target
+ * partition share a journal. The record `moveStarted` is then written before the moved batch, but not fsynced by itself,
+ * because the batch's fsync covers both.
+ */
 
 import { admit, countFitting } from '../../src/core/delivery/admission.ts';
 import {

@@ -4,6 +4,13 @@
  *
  * A read in the middle of a log decodes only the records that its waiters want. It reads ahead once they have shown that
  * they go through the log in order, or when many of them wait for the same stretch.
+ *
+ * Each notice names the offset at which it begins. If that is not the offset that the reader expects, a notice has been
+ * lost, and the reader ends the request and reads the missing records. A partition also ends a standing request when it
+ * loses its leadership, or when the new records do not fit into one notice.
+ *
+ * The result of a read that decodes only some records is an excerpt. It has no stored batches, so a share group, which
+ * passes those on, reads its records again.
  */
 import type { Message } from '../../runtime/actor.ts';
 import { needsSequencer } from '../../src/core/delivery/order.ts';

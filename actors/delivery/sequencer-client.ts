@@ -1,4 +1,9 @@
-/** Gets topic sequence numbers for a partition's batches from the sequencer, and reports their ends. See src/core/delivery/order.ts. */
+/**
+ * Gets topic sequence numbers for a partition's batches from the sequencer, and reports their ends. See
+ * src/core/delivery/order.ts.
+ *
+ * One request is in flight at a time, and all batches that become ready meanwhile share the next.
+ */
 import { needsSequencer, topicSequenceHeader } from '../../src/core/delivery/order.ts';
 import type { PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { TopicSequence } from '../../src/model/message.ts';

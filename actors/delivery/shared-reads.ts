@@ -1,6 +1,11 @@
 /**
  * The requests to partitions that the queue coordinators of a shard have in common. The first reader that needs a result
  * sends the request and owns it. Others join it, and the owner wakes them.
+ *
+ * The records in a notice have often just been encoded on the same shard, so the batcher supplies each batch that it
+ * sends, together with the original messages. If a notice has a batch with the same checksum and producer sequence, those
+ * messages are used instead of decoding it. They still become visible only through the partition's notice, and so only
+ * once they are committed.
  */
 import type { CachedRecords } from '../../src/core/delivery/record-cache.ts';
 import type { Encoded } from '../../src/core/delivery/record-decoding.ts';

@@ -41,7 +41,12 @@ type Inbox = JournalRequest | Down | Drain | Continuation;
 
 /** Interval for resending flush requests, which are lost when a partition crashes. */
 const REMIND_MS = 2_000;
-/** Bounds of the time for which small batches leave a slow disk free after a write. */
+/**
+ * Bounds of the time for which small batches leave a slow disk free after a write.
+ *
+ * The pause counts from the end of the previous write, and lasts an eighth as long as that write took, or half as long for
+ * batches that no client is waiting for.
+ */
 const YIELD_MS = { min: 1, max: 10 };
 
 class JournalActor implements Actor<Inbox> {

@@ -2,6 +2,10 @@
  * Reads each record of the MQTT topics once, beside its partition's leader, and hands a coordinator only the records that
  * its filters may match. It stores nothing and promises nothing: a coordinator reads whatever it gets no selection for
  * from the partition itself. Kind `distributor`, keyed by shard, started on demand.
+ *
+ * A slow coordinator's selection ends at a size limit, and the coordinator reads the following records from the partition.
+ * A coordinator on this shard gets only the records' offsets, because it shares the cache of decoded records.
+ *
  * Lives on: the shard of its partitions. View: the logs that it reads.
  */
 

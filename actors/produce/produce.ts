@@ -2,6 +2,10 @@
  * The produce stage. The batches of every protocol pass through it: `locate → screen → validate → dispatch → reply`. Routes,
  * watches and deadlines therefore exist once per shard, not once per connection. Kind `produce`, keyed by shard, started
  * on demand.
+ *
+ * A request may have to wait for the lookup of its topic, for a plugin's interceptor or for the thread pool. Later
+ * requests of the same connection for the same topic then wait behind it, to keep their order.
+ *
  * Lives on: every shard. View: the produce requests that its shard has accepted, and batches relayed to its partitions.
  */
 

@@ -33,7 +33,12 @@ const UNLOGGED_ENTRIES_MAX = 50_000;
 /** Queues whose consumers keep up continue to work when queue memory is full. */
 const BACKLOG_WHEN_FULL = 100;
 
-/** A router whose followers may lag rests after a turn that routed little, instead of waking for each commit. */
+/**
+ * A router whose followers may lag rests after a turn that routed little, instead of waking for each commit.
+ *
+ * That applies to a coordinator that follows topics only for MQTT and has no subscriptions, so that it reads records only
+ * to keep the retained messages.
+ */
 const REST_MS = 20;
 const LIGHT_TURN_BYTES = 32 * KIB;
 /** Added to the size of each record. */

@@ -4,6 +4,9 @@
  *
  * Whatever no selection covers is read from the partition and matched, so a selection can be dropped at any time. Nothing
  * about selections is logged, and a recovery needs none.
+ *
+ * The shard's cache of records keeps each coordinator's selections separate, because another coordinator would take the
+ * skipped offsets for gaps in the log.
  */
 import type { QueueState } from '../../src/core/delivery/queue-state.ts';
 import type { CachedRecords, Lookup, RecordCache, Span } from '../../src/core/delivery/record-cache.ts';

@@ -1,6 +1,10 @@
 /**
  * Holds delayed, repeating and deduplicated messages and appends them to their partitions when they are due. Kind `scheduler`, keyed by its state
  * log. It starts on demand, and once it has been used, also with the node and after a failover.
+ *
+ * The handle by which a client cancels a delayed message contains the message's original due time. The scheduler therefore
+ * remembers its latest 16 shifts for steps of the clock, so that it can still find the message of an older handle.
+ *
  * Lives on: shard `key % shards`. View: the waiting messages of its partitions.
  */
 

@@ -2,6 +2,16 @@
  * Decides how many bytes a link may have in flight, from the round trips of its probes. The window holds what the path
  * carries in an unloaded round trip plus an allowed delay. So it grows on a long fast path, and on a thin one the
  * heartbeats of other links do not wait behind it.
+ *
+ * A probe is a frame that the peer acknowledges at once. The allowed delay is a quarter of the failure timeout. A window
+ * that is not used says nothing about the network, so it shrinks back to its initial size.
+ *
+ * Bytes in flight take memory, and a shard has many links, so each shard also has an allowance of 20 MiB, which it divides
+ * equally among the other nodes. Beyond {@link USUAL_WINDOW_BYTES}, a link sends only while all of the shard's links to
+ * the same node together have fewer bytes in flight than that node's part of the allowance.
+ *
+ * A NATS server forwards only whole frames. If the path to the server suddenly becomes slow, a link can therefore be
+ * silent for a whole failure timeout. The link is then reset, and starts again with the smallest frames.
  */
 import { KIB, MIB } from '../../src/model/limits.ts';
 

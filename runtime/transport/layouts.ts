@@ -5,6 +5,9 @@
  *     value:  | 0 to 199, the integer itself | or | tag u8 | content, as listed with the tags |
  *
  * The result of a round trip equals that of msgpack. The format is never stored and never leaves the process.
+ *
+ * Fields that take more than 32 KiB are encoded with msgpack instead. If they take more than 64 KiB, they are put into the
+ * sender's arena, and only a reference to them crosses the ring.
  */
 
 import { readInt16, readInt32, writeInt16, writeInt32 } from '../../src/model/bytes.ts';

@@ -1,4 +1,10 @@
-/** Decides which objects of a target a new backup can share, and uploads the others. */
+/**
+ * Decides which objects of a target a new backup can share, and uploads the others.
+ *
+ * An object that the store fails to return is not overwritten, because earlier backups need it, and it may be intact on a
+ * server that is down. It is read again until `--timeout` ends. If the previous backup's manifest can then be read, the
+ * store itself works, and the content is uploaded as `HASH.N`.
+ */
 import { type StoreEntry, StoreError } from '../services/remote/stores/store.ts';
 import { BackupDamaged, type Manifest, nameOf, type ObjectRef, objectsOf } from './manifest.ts';
 import { isListed, type Target } from './target.ts';

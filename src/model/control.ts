@@ -84,7 +84,14 @@ export function readCoordinatorEpoch(batch: Uint8Array): number {
   return value === null || value.length < 6 ? 0 : readInt32(value, 2);
 }
 
-/** The batch with which a new leader commits its predecessors' batches. It has no timestamp, so lookups by time skip it. */
+/**
+ * The batch with which a new leader commits its predecessors' batches. It has no timestamp, so lookups by time skip it.
+ *
+ * The key of an epoch marker has version 1, because librdkafka then drops the marker as it parses the response. With
+ * version 0, librdkafka would buffer the marker, and closing the consumer could commit the marker's offset and skip the
+ * unprocessed records before it. If a log has a stored marker of version 0, Kafka's Fetch returns a copy of it with
+ * version 1.
+ */
 export function epochMarkerBatch(crc32c: Crc32c): Uint8Array {
   const key = new Uint8Array(4);
   writeInt16(key, 0, EPOCH_MARKER_VERSION);

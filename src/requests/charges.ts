@@ -1,6 +1,10 @@
 /**
  * The bytes of each internal request that count against its client's produce and fetch quotas. The types demand a row for
  * every call whose request or reply contains bytes, so a new call cannot miss its charge. Null says that they are not messages.
+ *
+ * Kafka, native and RocketMQ clients ask for their messages, so each of their reads is counted. MQTT and AMQP push
+ * messages, so an app's connection counts all its output instead. While the app is over its fetch rate, that connection
+ * gives the coordinators no credit for further deliveries.
  */
 import { contentBytes, type MessageContent } from '../model/message.ts';
 import type { AcquireReply } from './queues.ts';

@@ -1,4 +1,10 @@
-/** Usage: `npm run bench -- jobs [--rounds N] [--only bullmq|backlog] [--jobs N]`. The method is in docs/contributing/benchmarks.md. */
+/**
+ * Usage: `npm run bench -- jobs [--rounds N] [--only bullmq|backlog] [--jobs N]`. The method is in
+ * docs/contributing/benchmarks.md.
+ *
+ * `--only backlog` adds 5 million jobs with own ids to a node with 512 MiB. A third of them wait, a third are delayed, and
+ * the rest wait for a retry. It then times `get`, a duplicate `add`, `cancel` and `list`.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

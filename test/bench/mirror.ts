@@ -2,6 +2,9 @@
  * Compares a mirror with MirrorMaker 2. They take turns to copy from one Kafka into a fresh Callboard node: first a
  * backlog, and then a steady load. Usage: `npm run bench -- mirror [--records N] [--rounds N] [--seconds N] [--only NAME]`.
  * With `--ages`, it measures how old a standby's offsets and state are instead, which needs no Kafka.
+ *
+ * MirrorMaker has its default heap, two tasks and 512 KiB batches. Its CPU time and memory cover only its process, while
+ * the mirror's cover the whole node.
  */
 import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';

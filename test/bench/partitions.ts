@@ -1,6 +1,13 @@
 /**
  * Measures a node with very many partitions. Usage: `npm run bench -- partitions sparse|read|retention [--minutes N] [--memory SIZE]`.
- * docs/contributing/benchmarks.md describes the three loads. `retention` exits with 1 if a figure keeps growing.
+ * `retention` exits with 1 if a figure keeps growing.
+ *
+ * Each load writes 1 KiB records to the partitions in turn:
+ * - `read` restarts the node, and reads 51 of 1,000 partitions of 300 records from their start, with the files in the page
+ *   cache.
+ * - `retention` writes 1,000 records/s to 10,000 partitions for 30 minutes, with `retentionMs` and `segmentMs` of three
+ *   minutes.
+ * - `sparse` writes to each of 100,000 partitions once a minute. It needs a `memory` of 4 GiB.
  */
 import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';

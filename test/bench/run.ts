@@ -1,6 +1,10 @@
 /**
  * `npm run bench`: runs the load series and the start-up and memory measurements. Servers run alternately and are
  * compared as ratios, since absolute figures vary on shared machines. Prints the results even if interrupted.
+ *
+ * Producers send prebuilt native batches with four requests in flight, and consumers reread the last 3 MiB of each
+ * partition. A result is inconclusive if the load generator was the bottleneck, or other programs used more than 0.3
+ * cores.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

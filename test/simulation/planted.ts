@@ -1,6 +1,11 @@
 /**
  * Mutation test: plants each bug in a copy of the sources, and runs its test or simulation until that fails. The same
  * test or seed must pass without the bug. Usage: `npm run simulate:planted`.
+ *
+ * For the bugs that a simulation must catch, planted/seeds.json has the seed that last did so, which is tried first. After
+ * a change of the broker's timing, the same seed can produce a different run, which misses the bug. The command then
+ * searches for another seed, and `--record` saves the result. A bug that names a workload is searched for on a simulated
+ * cluster, unless it has `mode: 'standalone'`.
  */
 
 import { spawnSync } from 'node:child_process';

@@ -1,6 +1,9 @@
 /**
  * A client of the apps workload that fills its share of the topics, and deletes them again. Whatever fails meanwhile, it
  * gets its whole share in every round, and never more. Its fetch sessions and queues must leave no charge behind.
+ *
+ * The simulation has no logins. To test that each user gets only its share of a budget, a workload sets the option
+ * `shares`, which treats each client's host as a user with every right.
  */
 import { id } from '../../src/model/ids.ts';
 import { TOPICS_MAX } from '../../src/model/limits.ts';

@@ -1,6 +1,9 @@
 /**
  * Limits the real nodes that run at once on this machine, across test files and test runs. A slot is a bound UDP port,
  * so the system frees it when its process ends.
+ *
+ * There are four slots per core. Their ports are on the loopback interface, so each network namespace has slots of its
+ * own. A node with one shard that runs in the test's own thread takes no slot.
  */
 import { createSocket, type Socket } from 'node:dgram';
 import { availableParallelism } from 'node:os';

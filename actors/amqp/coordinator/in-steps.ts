@@ -1,4 +1,8 @@
-/** Work on all the queues or bindings of a virtual host, spread over turns so that other clients are served meanwhile. */
+/**
+ * Work on all the queues or bindings of a virtual host, spread over turns so that other clients are served meanwhile.
+ *
+ * After a crash in the middle of applying a policy, a `reconfiguring` record tells the successor to go on.
+ */
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
 export const ITEMS_PER_STEP = 500;

@@ -1,4 +1,9 @@
-/** The coordinator that owns the topology of a virtual host, and keeps the secondaries in step with its routing. */
+/**
+ * The coordinator that owns the topology of a virtual host, and keeps the secondaries in step with its routing.
+ *
+ * If a `basic.get` finds its queue empty, it waits for the messages that the primary is storing at that moment, and looks
+ * again. It does not wait for unconfirmed messages that a secondary is storing.
+ */
 
 import type { Address } from '../../../runtime/actor.ts';
 import { shardInName } from '../../../runtime/address.ts';
@@ -38,7 +43,12 @@ import type { AmqpQueue, Change, QueueDefinition } from './virtual-host.ts';
 const SYNCED_STEPS_MAX = 16;
 /** A secondary that the new records do not concern still advances this often, so that it does not hold back retention. */
 const LAG_MS = 1_000;
-/** The batches in flight plus the messages of the next, up to which the primary stores them itself. */
+/**
+ * The batches in flight plus the messages of the next, up to which the primary stores them itself.
+ *
+ * Under more load, the publisher is referred to a coordinator on its own shard, or else on its own node. A secondary
+ * refers the publisher back when it gets a single message while it is otherwise idle.
+ */
 const LIGHT_LOAD_MAX = 4;
 /** Each coordinator copies the topology, so a virtual host that is already larger gets none merely for later growth. */
 const WIDENED_QUEUES_MAX = 1_000;

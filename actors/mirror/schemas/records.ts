@@ -1,4 +1,9 @@
-/** Copies the schemas that fetched records use, before the records are stored. */
+/**
+ * Copies the schemas that fetched records use, before the records are stored.
+ *
+ * A payload has no mark that tells a schema id from other binary data. Ids far above the last one are therefore ignored,
+ * and the search ends after three ids that the source does not know.
+ */
 import {
   type CopiedSubject,
   holdOf,

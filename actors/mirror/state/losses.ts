@@ -1,4 +1,13 @@
-/** Finds the messages that end with a topic when a reversal replaces it, and that the promoted side never got. */
+/**
+ * Finds the messages that end with a topic when a reversal replaces it, and that the promoted side never got.
+ *
+ * Payloads are appended in order, so a waiting delayed message counts as lost if its payload is at or after the payload
+ * log's end offset in `origin.adoptedTo`. This test works even after the logs have been trimmed.
+ *
+ * The list of repeating messages in `origin.adopted` may be cut short, so the state log is also replayed up to the cut, if
+ * it still reaches back that far. A repeating message counts as lost if it is neither in the list nor in the replayed
+ * state.
+ */
 import type { Schedule } from '../../../src/core/delivery/schedule/schedule.ts';
 import { groupBy } from '../../../src/model/collections.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../../src/model/ids.ts';

@@ -4,6 +4,10 @@
  * Each request names the version of the filters, and brings the distributor's copy up to date if necessary. When a filter
  * is added, the coordinator drops its selections and abandons its requests. So it skips a record only if the distributor
  * knew all its present filters, however messages are delayed or lost.
+ *
+ * A filter counts as added as soon as the coordinator watches it for changes of retained messages, which is before the
+ * subscription takes effect. The filters of ended subscriptions stay until the coordinator waits for a barrier and builds
+ * a new summary.
  */
 import type { Address } from '../../../runtime/actor.ts';
 import type { Refused } from '../../../runtime/ask.ts';

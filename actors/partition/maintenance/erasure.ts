@@ -2,6 +2,11 @@
  * Erases finished, expired and deleted records from the middle of a log. Each replica does so by itself, in rounds. A
  * round reads a segment only if it is new or the answer about its offsets has changed, and has compaction rewrite it only
  * if it contains such a record. A step that fails is repeated in the next round.
+ *
+ * No record counts as finished without an answer from its queue. A coordinator reports as needed all offsets that it has
+ * not routed yet, and after a log without fsync has lost records, all offsets until it has checked where the previous
+ * epoch ended. It reads a spilled page with offsets that are not consecutive to find the needed ones. Each round also
+ * looks for leftover files that could not be deleted.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { Filtered } from '../../../src/core/log/compaction/cleaner.ts';

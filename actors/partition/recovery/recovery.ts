@@ -1,6 +1,12 @@
 /**
  * Recovers a partition: loads the manifest, the active segment's index and the producer snapshot, then replays the
  * packs and the journal. The steps are the same after an actor, thread or node crash.
+ *
+ * A write group stores its index entries twice. If the group is lost together with both copies, recovery cannot tell which
+ * partitions had batches in it. A partition that has written again since then notices a gap in its offsets. Any other
+ * partition with an open transaction may have lost that transaction's marker. On a standalone node, such a partition
+ * therefore adds one damaged offset to the end of its log, in the marker's place, which makes its open transactions
+ * unresolved.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';

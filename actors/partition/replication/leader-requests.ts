@@ -1,4 +1,10 @@
-/** Applies the client guarantees of one leader epoch: when requests are served, acknowledged or refused. */
+/**
+ * Applies the client guarantees of one leader epoch: when requests are served, acknowledged or refused.
+ *
+ * A queue coordinator's lookup of the end offset carries the epoch that the replica on the coordinator's own node has just
+ * reported. If that is the leader's epoch, and these two replicas are a majority, the leader needs no further
+ * confirmation.
+ */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import { REPLICAS_FULL, servesConsumers } from '../../../src/core/log/free-space.ts';
 import { uncommittedBytes } from '../../../src/core/log/partition/reading.ts';

@@ -37,7 +37,12 @@ import { SetAside } from './set-aside.ts';
 const MEMORY_RETRY_MS = 20;
 const DISK_RETRY_MS = 500;
 const SET_ASIDE_RETRY_MS = 5_000;
-/** What a replica still accepts below the floor of a full disk, so that a new leader can commit its log and serve reads. */
+/**
+ * What a replica still accepts below the floor of a full disk, so that a new leader can commit its log and serve reads.
+ *
+ * It accepts batches of earlier epochs, epoch markers and transaction markers. The follower drops all other batches, and the
+ * leader sends them again.
+ */
 const RECOVERY_RESERVE_BYTES = 16 * MIB;
 
 export interface StoreOwner {

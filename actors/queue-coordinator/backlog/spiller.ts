@@ -1,6 +1,10 @@
 /**
  * Keeps the indexes of a shard's queues within their memory, by writing pages to the relocation log. A page replaces its
  * pieces only once it is committed, so a crash in between leaves no more than an unreferenced record.
+ *
+ * Neither the head of a queue that has consumers nor a piece that a request is reading is spilled, because it would be
+ * loaded again at once. While the memory for indexes is full, a coordinator that has more than its share of it pauses
+ * whatever adds entries: routing, loading pages and filling shelves.
  */
 
 import { deferredKindOf } from '../../../src/core/delivery/deferred.ts';

@@ -1,4 +1,9 @@
-/** The sessions that a coordinator has taken over, until their connections have found it. */
+/**
+ * The sessions that a coordinator has taken over, until their connections have found it.
+ *
+ * An MQTT session can resume only after routing has caught up, while routing waits for the sessions' connections. So
+ * routing stops waiting for a connection as soon as the connection asks to resume.
+ */
 import type { Address } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
 import type { BrokerClient } from '../../delivery/broker-client.ts';

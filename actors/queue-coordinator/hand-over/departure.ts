@@ -6,6 +6,10 @@
  * 3. `saving`: it commits its notes, and stops with the reason `moved`.
  *
  * That reason tells its watchers that their unanswered requests have had no effect.
+ *
+ * Actors start on demand, so a request can start the coordinator again after it has stopped. The restarted coordinator
+ * does not load its log. It waits until the epoch changes, and then refuses the requests that have waited. If its node
+ * stops first, it too gives the reason `moved`.
  */
 import type { Address, Timer } from '../../../runtime/actor.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';

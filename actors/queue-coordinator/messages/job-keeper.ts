@@ -2,6 +2,9 @@
  * Enforces a job queue's limits on finished jobs. Its outcome queues (see kept-jobs.ts) live with their partitions, and
  * are trimmed whenever they are declared. Clients declare them before they read, and the job queue's coordinator does so
  * after jobs have finished and when the oldest is due. Nothing else is stored, so a new coordinator simply trims again.
+ *
+ * The ages of finished jobs leave out forward steps of the clock. A user's queue with the name of an outcome queue cannot
+ * exist together with a limit on finished jobs, and without a limit, all results count as kept.
  */
 import type { Timer } from '../../../runtime/actor.ts';
 import type { PartitionBacklog } from '../../../src/core/delivery/backlog.ts';

@@ -1,6 +1,8 @@
 /**
  * The jobs that wait in a scheduler: those that 0.3.0 or its client has delayed, and the delayed messages of other
  * protocols. They arrive as records when they are due.
+ *
+ * The table of ids includes such jobs, and lookups also ask the schedulers until none of these jobs is left.
  */
 import { denyIndirect, moveRights, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';

@@ -1,6 +1,8 @@
 /**
  * Rewrites released.json, the public surface of the last release. Run it at a release, with `npm run generate -- surface`.
  * It refuses to record a breaking change: an intended one is made by editing the record, so that it shows in a review.
+ *
+ * The same goes for a difference that breaks nothing, such as a default that is only reworded.
  */
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';

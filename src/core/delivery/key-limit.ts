@@ -1,6 +1,9 @@
 /**
  * Counts a window's slots by key, for `keyConcurrencyMax`. Dispatch blocks a message whose key has no room, and shelving
  * lets it return. Nothing here is logged: after a recovery, the keys are read again before anything is delivered.
+ *
+ * Blocked messages go to a shelf for their key and priority, and return from there as the key's leases end. They are
+ * delivered before the backlog of the same priority.
  */
 import type { QueueSettings } from '../../model/queue.ts';
 import { type Backlog, laneOf } from './backlog.ts';

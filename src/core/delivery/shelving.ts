@@ -1,4 +1,11 @@
-/** Decides when messages move between a queue's window and its shelves. See also deferring.ts. */
+/**
+ * Decides when messages move between a queue's window and its shelves. See also deferring.ts.
+ *
+ * Each key whose messages are held up has a shelf. If more dead letters wait for the mover than the window may hold, the
+ * rest go to shelves too, one for each combination of a priority and a reason. A queue that is far over a length limit
+ * removes whole pieces of its index without reading them. It drops those pieces, or shelves them if their messages are to
+ * become dead letters.
+ */
 import { laneOf } from './backlog.ts';
 import { unshelve } from './deferring.ts';
 import { packEntries } from './index/block.ts';

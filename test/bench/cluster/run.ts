@@ -2,6 +2,16 @@
  * `npm run bench -- cluster [--warm-ups 5] [--rounds 3] [--records 300000] [--only embedded,nats-server,kafka]`
  * compares three replicas with Kafka's. It needs nats-server, Python with confluent-kafka, and the tools of `bench:kafka`.
  * `--throughput` leaves out the failovers and the idle partitions.
+ *
+ * `--only nats-server` connects the nodes through a separate NATS server instead of directly, so each byte crosses a
+ * second socket. The benchmark does not set `GOGC=800`, which saves CPU time in that server, so set the variable yourself
+ * to measure a tuned one.
+ *
+ * Without `--throughput`, the command also measures the CPU time and memory of Callboard's nodes with 10,000 idle
+ * partitions, and the longest pause of a librdkafka producer of 1,000 messages/s whose leader is killed. That pause is
+ * mostly the client's, because librdkafka waits a second to ask again if it requests metadata before the new leader is
+ * appointed. Through nats-server, librdkafka always asks too early, because the nodes then need at least 100 ms to notice
+ * the failure.
  */
 import { execFile } from 'node:child_process';
 import { homedir } from 'node:os';

@@ -1,4 +1,16 @@
-/** `npm run bench -- disks`: both durabilities on slow disks, against Mosquitto, RabbitMQ, Kafka and BullMQ. */
+/**
+ * `npm run bench -- disks`: both durabilities on slow disks, against Mosquitto, RabbitMQ, Kafka and BullMQ.
+ *
+ * It checks two targets on each imitated disk. With `interval`, Callboard must reach 0.8 of the rate that it has on the
+ * undelayed disk. With `fsync`, it must be faster than each peer that also syncs before it acknowledges. If two brokers
+ * both need one operation per message, the disk limits a single client of either to the same rate, and noise decides
+ * whether the second target is met. A target is not judged if other programs used more than 0.3 cores, or if the library
+ * saw no operation of a broker that should sync.
+ *
+ * The peers that sync are RabbitMQ's quorum queues, Kafka with `flush.messages=1`, and BullMQ on Redis with `appendfsync
+ * always`. Kafka then syncs a segment and its two indexes for each request, which a real disk may serve faster than three
+ * writes. `--overlap` helps a broker that syncs several files in parallel.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';

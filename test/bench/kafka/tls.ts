@@ -1,4 +1,9 @@
-/** `npm run bench -- tls`: compares Callboard and Apache Kafka over TLS, with librdkafka and 1 KiB messages. */
+/**
+ * `npm run bench -- tls`: compares Callboard and Apache Kafka over TLS, with librdkafka and 1 KiB messages.
+ *
+ * The client writes and reads 250,000 records per round. The brokers do not alternate, and Kafka's first rounds are its
+ * slowest. Node allocates a buffer for each TLS record, so a small `memory` adds garbage collection.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,10 @@
-/** Compares keyed actors with a plain store and with Kafka Streams, in rounds in which they take turns. */
+/**
+ * Compares keyed actors with a plain store and with Kafka Streams, in rounds in which they take turns.
+ *
+ * Each side counts four messages of 100 bytes for each of 100,000 keys, until a Kafka consumer has the committed counts.
+ * Kafka Streams has one thread, `exactly_once_v2` and a repartition. Unlike `consume` with a store, the actors write and
+ * read each message a second time.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';

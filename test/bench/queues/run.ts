@@ -1,4 +1,20 @@
-/** Usage: `npm run bench -- queues [--only NAME]… [--scale FRACTION]`. docs/contributing/benchmarks.md has the method. */
+/**
+ * Usage: `npm run bench -- queues [--only NAME]… [--scale FRACTION]`.
+ *
+ * The workloads other than `basic` need Linux, and use nodes with 512 MiB and 16-byte messages:
+ * - `amqp`: 20 queues of 5 million messages, behind a fanout exchange.
+ * - `devices`: 20,000 offline MQTT sessions with 5,000 messages each.
+ * - `amqp-failover`, `devices-failover`: the same on three nodes, which are killed in turn.
+ * - `drain`: a queue of 5 million is consumed.
+ * - `purge`: queues of 5 million are purged, trimmed and dead-lettered, while another client waits for confirms.
+ * - `topic`: a billion records (26 GB) in one partition, ahead of a group and a queue.
+ * - `rabbitmq`: fills, restarts and drains a queue beside RabbitMQ, which gets one Erlang scheduler to match the one
+ *   shard.
+ *
+ * The time of a restart is the median of three after `kill -9`, with a warm page cache. It lasts until every queue and
+ * group has delivered a message, or, in `devices`, until 64 of the devices have got one. AMQP publishers have up to 10,000
+ * unconfirmed persistent messages. Consumers prefetch 2,000 and acknowledge 500 at a time.
+ */
 import { parseArgs } from 'node:util';
 import { amqpBacklog, deviceBacklog, failover, restart } from './backlogs.ts';
 import { basic } from './basic.ts';

@@ -1,4 +1,8 @@
-/** `npm run bench -- rocketmq`: blocking sends from RocketMQ's Java client, in turns with another broker. */
+/**
+ * `npm run bench -- rocketmq`: blocking sends from RocketMQ's Java client, in turns with another broker.
+ *
+ * On two cores, the client's CPU limits both brokers.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { homedir } from 'node:os';

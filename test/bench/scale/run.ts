@@ -1,4 +1,10 @@
-/** `npm run bench -- scale`: what a message costs on many shards or nodes. The method is in docs/contributing/benchmarks.md. */
+/**
+ * `npm run bench -- scale`: what a message costs on many shards or nodes. The method is in
+ * docs/contributing/benchmarks.md.
+ *
+ * When two cluster sizes are compared, the same clients form smaller batches on more nodes, and each batch costs a durable
+ * write and a frame for each peer. More processes also crowd the cores more, and that comparison has no control.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';

@@ -1,6 +1,8 @@
 /**
  * Kafka group consumers whose applications stay a second behind the producer. Their clients hold fetched records, which
  * they discard if a response makes them seek. A consumer that keeps up has nothing to discard, and hides such a fault.
+ *
+ * The consumers refresh their metadata every 250 ms, so that they learn of a new leader epoch while a fetch is waiting.
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, openSync } from 'node:fs';

@@ -1,4 +1,8 @@
-/** `npm run test:hosts`: a cluster on separate hosts under random faults. Needs Linux and root. */
+/**
+ * `npm run test:hosts`: a cluster on separate hosts under random faults. Needs Linux and root.
+ *
+ * `--shards 3 4 2` gives the nodes different numbers of shards, and `--transport nats` connects them through nats-server.
+ */
 import { randomInt } from 'node:crypto';
 import { resolve } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';

@@ -1,4 +1,10 @@
-/** After the random faults, all disks fill under the writers of every protocol. Its consumers must still make progress. */
+/**
+ * After the random faults, all disks fill under the writers of every protocol. Its consumers must still make progress.
+ *
+ * The check fills the disks while writers are busy, lets the clients consume and delete, and then makes room again. The
+ * run fails if a client needs more than 20 s for those steps, if a writer's message is accepted meanwhile, or if a writer
+ * does not resume afterwards. The same check runs in those seeds of `partitions` that drew the fault `all-disks-full`.
+ */
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { checkFullDisks, type DiskUser, partitionUser } from '../../../src/testing/simulation/full-disks.ts';
 import { amqp } from '../amqp/workload.ts';

@@ -1,6 +1,9 @@
 /**
  * `npm run simulate:scale`: runs the growth of a large cluster. Simulated time stands still while a shard computes, so
  * this also measures the CPU time of each actor's turns. A real shard sends no heartbeat during one.
+ *
+ * To try eight shards, pass `--shards 8 --partitions 10000`, which needs 2 GiB. With 100,000 partitions, such a run
+ * exceeds 7 GiB, because the simulation keeps the metadata of all 240 shards in one heap.
  */
 
 import { parseArgs } from 'node:util';

@@ -1,4 +1,9 @@
-/** `npm run chaos:protocols`: the faults of the chaos harness, while all five protocols produce and consume. */
+/**
+ * `npm run chaos:protocols`: the faults of the chaos harness, while all five protocols produce and consume.
+ *
+ * By default, the clients together send 60 messages of 1 KiB per second. Node 1's `memory` is 384 MiB with one shard, and
+ * each further shard of `--shards` adds 256 MiB.
+ */
 import { randomInt } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,13 @@
 /**
  * `npm run test:long -- rolling`: restarts or upgrades three nodes in turn, while all five protocols produce, consume and hold
  * jobs. The clients of the nodes that stay must notice nothing but a pause.
+ *
+ * An MQTT, AMQP or RocketMQ client of the restarting node may see errors, pauses, repeats and reordering, but no loss. Its
+ * retries may also store a message twice or late, which other consumers then see. A RocketMQ consumer whose
+ * acknowledgement failed during its node's restart may get that message once more later.
+ *
+ * With `--from CHECKOUT`, the run begins as an upgrade from the release in that checkout, which is followed by a
+ * rebalance. `TEST_SHARDS=3` gives each node three shards.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';

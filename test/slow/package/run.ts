@@ -1,4 +1,12 @@
-/** Installs the packed package in an empty project and runs steps.mjs there. See docs/contributing/testing.md. */
+/**
+ * Installs the packed package in an empty project and runs steps.mjs there. See docs/contributing/testing.md.
+ *
+ * - `--manager NAME`: `npm`, `pnpm` or `yarn`. Yarn gets the package's `overrides` as `resolutions`.
+ * - `--node PATH`: the Node to use.
+ * - `--package FILE`: a package that is already packed.
+ * - `--wine PATH`: runs this `node.exe` with wine.sh. The steps then kill the node instead of stopping it cleanly.
+ * - `--wrapper PROGRAM`: starts the steps, for example in a network namespace.
+ */
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

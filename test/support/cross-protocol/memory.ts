@@ -5,7 +5,12 @@ import type { Probe } from './memory-probe.ts';
 /** `data` is the heap without its code. It is judged too, so that code which V8 discards cannot hide a leak. */
 type Sample = Probe & { readonly data: number };
 
-/** Allowed growth of the median, from the middle third of the run to the last. The first third is the warm-up. */
+/**
+ * Allowed growth of the median, from the middle third of the run to the last. The first third is the warm-up.
+ *
+ * The heap, the buffers and the arenas are sums over the node's threads. The heap's compiled code and its data each have a
+ * bound too, so that code which V8 discards cannot hide a leak.
+ */
 const GROWTH_MIB_MAX = { heap: 2, code: 2, data: 2, buffers: 2, arena: 8, resident: 16 };
 const KINDS = Object.keys(GROWTH_MIB_MAX) as (keyof typeof GROWTH_MIB_MAX)[];
 /** A shorter run is still warming up. */

@@ -2,6 +2,10 @@
  * Spreads leaders and followers over the shards of all nodes. A partition's id decides its shard on each node, so only
  * the nodes can be chosen. Each step gives one partition the best place given all others, and strictly improves the
  * whole. So the steps come to an end, and a balanced cluster stays as it is.
+ *
+ * The leader is the node whose shard leads the fewest partitions of the topic, and among equals, of all topics. The
+ * followers are the nodes whose shards have the fewest replicas, and that would take over the fewest partitions if this
+ * leader failed.
  */
 import type { NodeId, PartitionId } from '../../../model/ids.ts';
 import type { ClusterNode } from '../../../model/metadata/cluster.ts';

@@ -1,6 +1,11 @@
 /**
  * A group's offsets from open transactions, by producer id. As in Kafka, the offset that was written last holds,
  * whenever its transaction ends. A pending offset is therefore overtaken once a later write of its partition takes effect.
+ *
+ * Not every write overtakes pending offsets. A native client's commit never moves an offset backwards, so it overtakes
+ * only lower offsets. An offset that a mirror copies from another cluster overtakes nothing, because a local client's
+ * offset has precedence. Nor does a rewind, in which the broker lowers a committed offset to the end of a log that has
+ * lost records, so that the group does not skip the new records at those offsets.
  */
 import { type PartitionKey, partitionKey } from '../partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../record.ts';

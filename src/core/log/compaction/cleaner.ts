@@ -5,6 +5,9 @@
  * Tombstones are removed in two passes (KIP-534). A batch gets a delete horizon once all its tombstones are in the
  * offset map, and a pass after that time removes them. A batch that cannot be decoded is kept, along with all later
  * tombstones. A transaction marker is kept while any batch of its transaction remains.
+ *
+ * The tombstones after a batch that cannot be decoded stay because that batch may contain their keys, which would come
+ * back without them.
  */
 
 import {

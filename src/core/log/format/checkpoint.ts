@@ -6,6 +6,10 @@
  * ```
  * header length u32 | header (checksummed JSON) | for each batch: index entry, batch
  * ```
+ *
+ * When a replica has to discard its whole log, it records that in a checkpoint before it deletes any file, so that
+ * recovery can finish the deletion. A replica that has moved to another node leaves three small files on its old node,
+ * until its topic is deleted.
  */
 import { readUint32, writeInt32 } from '../../../model/bytes.ts';
 import { join } from '../../../model/copy.ts';

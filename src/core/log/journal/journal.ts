@@ -1,4 +1,11 @@
-/** State machine of a shard's journal, a write-ahead log with group commit. */
+/**
+ * State machine of a shard's journal, a write-ahead log with group commit.
+ *
+ * A write that bypasses the page cache could share a page with a cached write, so the journal bypasses the cache again
+ * only when all groups are durable. If a full disk refuses a dense group in the middle of a block, the journal continues
+ * in a new file. If a write fails while an fsync is running, or the reverse, the journal waits for both to end before it
+ * abandons the file.
+ */
 import { assert } from '../../../model/assert.ts';
 import { isControl, readMarker } from '../../../model/control.ts';
 import { type Fault, fault } from '../../../model/faults.ts';

@@ -1,6 +1,8 @@
 /**
  * Recovers what a damaged batch meant for producer state. If an abort marker were skipped, its producer's next commit
  * would cover the aborted records too.
+ *
+ * If only the index entry is corrupt, the marker itself is read.
  */
 import {
   BATCH_HEADER_BYTES,

@@ -1,6 +1,12 @@
 /**
  * Makes a file system behave like an object store, where an object is whole or absent. An upload goes to the temporary
  * file `.NAME.RANDOM.tmp`, which is then renamed. Hadoop, Spark and Hive skip names that start with a dot.
+ *
+ * An HttpFS gateway cannot rename onto an existing file, so there the existing file is deleted first.
+ *
+ * Listings leave out temporary files, and an upload that fails deletes its own. Those of a killed process are deleted with
+ * the orphans of a tier or an archive, by `backup prune`, or when the `files` connector resumes its work. Deleting one too
+ * early is harmless, because its upload then starts over.
  */
 import { randomBytes } from 'node:crypto';
 import { type Attempt, type ObjectStore, StoreError } from './store.ts';

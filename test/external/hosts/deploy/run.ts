@@ -1,4 +1,11 @@
-/** `npm run test:deploy [NAME...]`: runs the files in deploy/ on separate hosts. See docs/contributing/testing.md for what it needs. */
+/**
+ * `npm run test:deploy [NAME...]`: runs the files in deploy/ on separate hosts. See docs/contributing/testing.md for what
+ * it needs.
+ *
+ * It first runs the Dockerfile's build steps on the host. To skip those steps, set `DEPLOY_APP=$PWD`, which uses the
+ * sources and their already built portal instead. RocketMQ's remoting protocol is covered only with the project's own
+ * client.
+ */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';

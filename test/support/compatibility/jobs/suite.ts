@@ -1,6 +1,9 @@
 /**
  * Checks the jobs of contents.ts in a folder that was left by kill -9, and in the copies that are made from it. A failure here
  * means a breaking change: fix the code instead of recording the folder again.
+ *
+ * The tests set the clock to 70 minutes after the recording, so that the recorded jobs have the same age on whichever date
+ * the tests run, and have not expired. They also check the jobs in a new backup and in a promoted mirror.
  */
 
 import assert from 'node:assert/strict';
