@@ -98,6 +98,17 @@ test('the index of the manual links to every page', (t) => {
   );
 });
 
+test('no two pages of the manual share a title', (t) => {
+  const titled = pages
+    .filter((page) => page.startsWith('docs/'))
+    .map((page) => ({ page, title: /^# (.*)/m.exec(read(page))?.[1] }));
+  t.deepEqual(
+    titled.filter(({ page, title }) => titled.some((other) => other.title === title && other.page !== page)),
+    [],
+    'search results show the title; name a reference page like "Queue reference"',
+  );
+});
+
 /** The pages that describe today's product alone. */
 const isUserPage = (page: string): boolean =>
   page.startsWith('docs/') && !/contributing|guides\/upgrading\.md|reference\/data-formats\.md/i.test(page);
