@@ -10,6 +10,7 @@ import { flushIntervalOf } from '../../src/model/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 
+/** How long changes of queues, such as acks, may stay unlogged. A crash repeats the deliveries that they settled. */
 const QUEUES_MS = 50;
 const DERIVED_MS = 10_000;
 /** Logged offsets only shorten a recovery, so a few routed records are not worth a write. */

@@ -77,7 +77,7 @@ const SCHEDULE_OPTIONS: OptionRules = {
   refused: { ...DEDUPLICATION_MISTAKES, ...REPEAT_ADVICE },
 };
 
-/** With this many open producers, readers and consumers, a program probably creates one for each message. */
+/** With this many open producers, readers and consumers, a program probably creates one for each message. A producer takes 9 KB. */
 const OPEN_WARNING_FROM = 250;
 
 interface Closable {

@@ -21,6 +21,7 @@ interface Claim {
 
 const ENTRY_BYTES = 30;
 const CLAIM_BYTES = 180;
+/** A publish that fails does not withdraw its claim, which counts against the user's share until it expires. */
 const CLAIM_MS = 60_000;
 
 /** What names have in common is counted for each, so that deleting one name cannot hide it. */

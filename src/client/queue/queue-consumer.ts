@@ -108,6 +108,7 @@ const LONG_POLL_MS = 25_000;
 /** A plain queue hears at once of the first deliveries that will start within this time, unless they are also the last. */
 const ANNOUNCED_AHEAD_MS = 2;
 const RETRY_MS = 200;
+/** A leased message that has not started by then returns to the queue, also if the application has stopped reading. */
 const BUFFERED_MS_MAX = 500;
 /** After this time, closing leaves the remaining messages to their lease timeouts. */
 const CLOSE_MS_MAX = 10_000;
