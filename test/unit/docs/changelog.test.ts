@@ -16,7 +16,7 @@ const releases = changelog
   .map((text) => ({
     name: text.slice(0, text.indexOf('\n')),
     date: /^.*\n\nReleased on (\d{4}-\d\d-\d\d)\./.exec(text)?.[1],
-    headings: text.match(/(?<=^### ).*/gm) ?? [],
+    headings: [...(text.match(/(?<=^### ).*/gm) ?? [])],
   }));
 const published = releases.filter(({ name }, index) => index > 0 || name !== UNRELEASED);
 
