@@ -262,7 +262,7 @@ class Membership implements Actor<Inbox> {
       `this node is a member of cluster ${claims[0]?.detail} according to ${claims.map(({ name }) => name).join(', ')}, ` +
         `but its data folder belongs to cluster ${info.id}. To rejoin, keep this folder for the records that only it has, ` +
         'and start with an empty one. To stay apart, give this node another cluster.token. ' +
-        'See "A node has created a second cluster" in docs/reference/symptoms.md.',
+        'See docs/reference/symptoms.md#a-node-has-created-a-second-cluster.',
     );
   }
 

@@ -26,7 +26,7 @@ const LOST_MARKS = 'the marks file is missing, corrupt or out of date';
 const DIVERGED =
   'this node has committed metadata that the other nodes have continued without, because a disk went back in time or ' +
   'the quorum was recovered. Its data folder may hold the only copy of acknowledged records, so keep it. ' +
-  'Recover them with "callboard cluster salvage --data DIR --compare"; see "When a disk goes back in time" in docs/guides/recovery.md.';
+  'Recover them with "callboard cluster salvage --data DIR --compare"; see docs/guides/recovery.md#when-a-disk-goes-back-in-time.';
 
 export const makeRaft = (context: Context<Inbox>, _key: string, init: RaftInit): Actor<Inbox> =>
   new RaftActor(context, init);

@@ -4,6 +4,8 @@
  */
 import { writeSync } from 'node:fs';
 import type { Logger as Pino, LoggerOptions as PinoOptions } from 'pino';
+import { citedIn } from '../../src/model/manual.ts';
+import { fileUrlOf } from '../../src/model/manual-file.ts';
 import { printable } from '../../src/model/printable.ts';
 import { lazyPackage } from '../lazy-package.ts';
 import type { Logger } from '../ports.ts';
@@ -55,9 +57,15 @@ export function createLogger(options: LoggerOptions): Logger {
   const writes =
     (level: LogLevel): Logger[LogLevel] =>
     (fields, message) => {
-      if (LEVELS.indexOf(level) >= (least[0] as number)) loaded()[level](fields, message);
+      if (LEVELS.indexOf(level) >= (least[0] as number)) loaded()[level](withManual(fields, message), message);
     };
   return { debug: writes('debug'), info: writes('info'), warn: writes('warn'), error: writes('error') };
+}
+
+/** If the message or its error cites a section of the manual, the field `manual` says where that is on this machine. */
+function withManual(fields: { readonly error?: unknown }, message: string): object {
+  const [section] = citedIn(isError(fields.error) ? `${message} ${fields.error.message}` : message);
+  return section === undefined ? fields : { ...fields, manual: fileUrlOf(section).href };
 }
 
 /** A fallback logger that always writes plain JSON. */

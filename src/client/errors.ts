@@ -1,5 +1,6 @@
 /** The client's single error class. `code` is either a fault code from the node or a client-side code. */
 
+import { sectionOfError } from '../model/error-sections.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
 import { notSupported } from '../model/features.ts';
 import { isInstance, thrownMessage } from './thrown.ts';
@@ -67,6 +68,8 @@ export class CallboardError extends Error {
   readonly retryable: boolean;
   /** A one-sentence suggested fix. */
   readonly hint: string;
+  /** The manual's section on this code. Open the path below the portal's address, or in the `callboard` package. */
+  readonly manual: string;
   /** In `onError`: the job whose handler has failed. If `isFinal` is true, it gets no further attempt. */
   declare readonly job?: {
     readonly id: string;
@@ -100,6 +103,7 @@ export class CallboardError extends Error {
     this.code = code;
     this.retryable = kind.retryable;
     this.hint = options.hint || kind.hint;
+    this.manual = sectionOfError(code) ?? 'docs/guides/client.md#errors';
   }
 
   /** Converts a fault returned by the node. */

@@ -37,7 +37,10 @@ export const JOB_RULES: Omit<OptionRules, 'names'> = {
   strict: true,
   advised: {
     jobId: 'use id',
-    ...advice('deduplication debounce', 'use id, and replace: true to debounce; the manual shows how to throttle'),
+    ...advice(
+      'deduplication debounce',
+      'use id, and replace: true to debounce; to throttle, see docs/guides/job-patterns.md#replacing-and-debouncing in the callboard package',
+    ),
     ...advice('timeout ttl', 'use runMsMax, or the timeoutMs of work() for all jobs'),
     maxStalledCount: 'use stallsMax',
     ...advice('opts options', 'give the options beside name and data'),

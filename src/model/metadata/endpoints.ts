@@ -23,7 +23,8 @@ export function addressProblem(cluster: ClusterState, node: NodeId): string | nu
   const own = cluster.nodes.get(node)?.endpoints.kafka;
   if (own === undefined) return null;
   const address = formatHostPort(own.host, own.port);
-  const advice = 'Set kafka.host, and kafka.advertised if clients use another name; see docs/guides/cluster.md.';
+  const advice =
+    'Set kafka.host, and kafka.advertised if clients use another name; see docs/guides/operations.md#clients-on-other-machines.';
   if (sharesAddress(cluster, node, 'kafka'))
     return `several nodes advertise ${address} to Kafka clients, so each poses as the only broker and forwards requests. Behind one load balancer, that is expected. ${advice}`;
   // With NATS servers a node's name need not be an address, but with the embedded endpoint it has a port.

@@ -1,6 +1,7 @@
 /** Maps errors to HTTP statuses and to the API's one error format. */
 import type { ErrorObject } from 'ajv';
 import { CallboardError } from '../../client/errors.ts';
+import { sectionOfError } from '../../model/error-sections.ts';
 import { ManagementError } from '../rabbitmq/errors.ts';
 
 export class ApiError extends Error {
@@ -21,7 +22,8 @@ export class ApiError extends Error {
   }
 
   toJSON() {
-    return { code: this.code, message: this.message, ...this.details };
+    const manual: string = sectionOfError(this.code) ?? 'docs/reference/admin.md#errors';
+    return { code: this.code, message: this.message, ...this.details, manual };
   }
 }
 

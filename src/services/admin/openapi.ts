@@ -41,7 +41,15 @@ const OBJECTS = { type: 'array', items: { type: 'object', additionalProperties: 
 const ERROR = {
   type: 'object',
   required: ['code', 'message'],
-  properties: { code: STRING, message: STRING, field: STRING, hint: STRING, problems: OBJECTS, changes: OBJECTS },
+  properties: {
+    code: STRING,
+    message: STRING,
+    field: STRING,
+    hint: STRING,
+    manual: STRING,
+    problems: OBJECTS,
+    changes: OBJECTS,
+  },
 };
 
 /** A field with a default is required after validation, but not in the request. */

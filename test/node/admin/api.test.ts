@@ -44,7 +44,9 @@ test('topics are created, paged, changed and deleted', async (t) => {
   await api('PATCH /topics/page-a', { partitions: 2, settings: { retentionMs: 5_000 } });
   t.like(await api('GET /topics/page-a'), { partitions: 2, settings: { retentionMs: 5_000 } });
   await api('DELETE /topics/page-a');
-  t.like(await api.attempt('GET /topics/page-a'), { status: 404, body: { error: { code: 'UNKNOWN_TOPIC' } } });
+  const error = { code: 'UNKNOWN_TOPIC', manual: 'docs/reference/symptoms.md#publishes-are-refused' };
+  t.like(await api.attempt('GET /topics/page-a'), { status: 404, body: { error } });
+  t.like(await t.throwsAsync(client.admin().describeTopic('page-a')), error);
 });
 
 test('a small topic counts only committed messages, and a large one says that it counts offsets', async (t) => {

@@ -22,6 +22,14 @@ test('writes one JSON object a line, with level, time, shard, fields and message
   t.true(Math.abs(Date.parse(time) - Date.now()) < 60_000);
 });
 
+test('a line that cites the manual says where its file is', (t) => {
+  const { lines, log } = capture('info', 'json');
+  log.info({}, 'see docs/guides/tls.md#transports.');
+  log.error({ error: new Error('see docs/guides/tls.md#transports') }, 'crashed');
+  const { href } = new URL('../../../../docs/guides/tls.md#transports', import.meta.url);
+  for (const line of lines) t.is(JSON.parse(line).manual, href);
+});
+
 test('logs only at or above the configured level', (t) => {
   for (const [level, heard] of [
     ['debug', 4],
