@@ -271,7 +271,7 @@ function explainSlowDisk({ path }: DataFolder, settings: Settings, logger: Logge
   logger.info(
     { writeMs: Math.round(ms) },
     `this disk is slow: a client that waits for each acknowledgement can send at most ${Math.ceil(1_000 / ms)} messages per second. ` +
-      'With topics.durability=interval it does not wait, but a power failure can lose the latest messages; see docs/guides/slow-disks.md',
+      'With topics.durability=interval it does not wait, but a power failure can lose the latest messages; see docs/guides/slow-disks.md#acknowledging-before-the-disk',
   );
 }
 
@@ -370,6 +370,7 @@ async function runIn(
     listeners,
     admin: { host: admin.host, port: admin.port },
     ...(admin.managementPort && { managementPort: admin.managementPort }),
+    ...(settings['admin.api'] ? {} : { portal: false }),
     ...(cluster && { clusterNode: settings.node }),
     ...(settings['auth.enabled'] ? { auth: true } : {}),
     ...(tlsOf(settings) ? { tls: ['native', 'kafka', 'admin'].filter((name) => tlsOf(settings, name)) } : {}),

@@ -13,10 +13,9 @@ import { CONNECT_MS_MAX, withTimeout } from './client.ts';
 import { type CommandContext, globalsOf } from './command.ts';
 import { credentialsOf } from './credentials.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
-import { parseDuration } from './parse.ts';
+import { DEFAULT_ADMIN_PORT, parseDuration } from './parse.ts';
 import { optionsOf } from './profiles.ts';
 
-const DEFAULT_PORT = 7680;
 const TLS_ADDRESS = /^(tls|wss|quic|https):\/\//i;
 
 export const withAdminUrl = (target: Command, timeout?: string): Command =>
@@ -25,12 +24,22 @@ export const withAdminUrl = (target: Command, timeout?: string): Command =>
     "a node's admin port (default: the one that the node at --server reports)",
   );
 
+interface ApiFailure {
+  readonly code?: string;
+  readonly message: string;
+  readonly hint?: string;
+  readonly manual?: string;
+}
+
 export class AdminRefusal extends CommandError {
   /** The error as the API has sent it. */
   readonly details: object;
 
-  constructor(error: { readonly message: string; readonly hint?: string }) {
-    super(EXIT.refused, error.message, error.hint);
+  /** @param base the URL of the admin port that has sent the error. */
+  constructor(error: ApiFailure, base: string) {
+    // A node of an earlier release sends no `manual`, and does not serve one.
+    const portal = error.manual === undefined ? undefined : base;
+    super(EXIT.refused, error.message, error.hint, { code: error.code, portal });
     this.details = error;
   }
 }
@@ -40,7 +49,7 @@ const discovered = new WeakMap<Command, Promise<string>>();
 export function baseUrl(self: Command, context: CommandContext): Promise<string> | string {
   const { environment } = context.console;
   const { admin, server = environment.CALLBOARD_SERVER, ca = environment.CALLBOARD_CA } = optionsOf(self, environment);
-  if (admin === undefined && !server && !ca) return `http://127.0.0.1:${DEFAULT_PORT}`;
+  if (admin === undefined && !server && !ca) return `http://127.0.0.1:${DEFAULT_ADMIN_PORT}`;
   if (admin === undefined) {
     if (!discovered.has(self)) discovered.set(self, discover(self, context));
     return discovered.get(self) as Promise<string>;
@@ -48,7 +57,7 @@ export function baseUrl(self: Command, context: CommandContext): Promise<string>
   if (!/^https?:\/\/[^?#]+$/.test(admin) || !URL.canParse(admin))
     throw usage(
       `"${hideUrlSecrets(admin)}" is not an http or https URL without a query`,
-      `Write it like http://127.0.0.1:${DEFAULT_PORT}.`,
+      `Write it like http://127.0.0.1:${DEFAULT_ADMIN_PORT}.`,
     );
   const flags = self.optsWithGlobals();
   if (flags.admin?.startsWith('http:') && (flags.ca ?? flags.clientCert) !== undefined)
@@ -103,7 +112,7 @@ async function discover(self: Command, context: CommandContext): Promise<string>
     );
     const reported = await client.call({ call: 'routes', topics: [] }, { signal }).finally(() => client.close());
     // An earlier release reports no port.
-    const { port, tls } = reported.admin ?? { port: DEFAULT_PORT, tls: isSecure };
+    const { port, tls } = reported.admin ?? { port: DEFAULT_ADMIN_PORT, tls: isSecure };
     return `${tls ? 'https' : 'http'}://${url.hostname}:${port}`;
   };
   let left = servers.length;
@@ -153,10 +162,11 @@ export async function callAdmin<T>(
         : [`no admin API answers at ${base} (${error.message})`, 'Give its URL with --admin.'];
     throw new CommandError(EXIT.unreachable, message, hint);
   });
-  const body = (await json(response).catch(() => null)) as { error?: { message: string; hint?: string } } | null;
+  const body = (await json(response).catch(() => null)) as { error?: ApiFailure } | null;
   http.close();
   if (response.statusCode === 204 || (response.statusCode === 200 && body !== null)) return body as T;
   throw new AdminRefusal(
     body?.error ?? { message: `unexpected response from ${base} (status ${response.statusCode})` },
+    Object.assign(new URL(url), { username: '', password: '' }).href.replace(/\/$/, ''),
   );
 }

@@ -1,6 +1,8 @@
 /** Renders a chaos report as text, in words that the HTML report shares. */
 import { readFileSync } from 'node:fs';
 import type { ChaosAnomalies, ChaosExplanation, ChaosReport } from '../model/chaos.ts';
+import type { ManualSection } from '../model/manual.ts';
+import { fileUrlOf } from '../model/manual-file.ts';
 import { printable } from '../model/printable.ts';
 
 const VERDICTS = { passed: 'PASSED', failed: 'FAILED', none: 'NO VERDICT' };
@@ -11,8 +13,6 @@ const PARTIES = {
   unknown: 'The history cannot tell whose fault it was',
 };
 const OUTPUT_LINES = 25;
-/** The built code lies one folder deeper. */
-const PACKAGE_ROOT = new URL(import.meta.url.endsWith('.ts') ? '../../' : '../../../', import.meta.url);
 
 const describe = ({ lost, duplicated, reordered }: ChaosAnomalies): string =>
   `${lost} lost, ${duplicated} duplicated, ${reordered} reordered`;
@@ -24,7 +24,7 @@ export const titleOf = ({ id, party }: ChaosExplanation): string =>
 export const timeText = (atMs: number | null): string =>
   atMs === null ? 'at the end' : `${(atMs / 1_000).toFixed(2)} s`;
 /** The page of the manual that is installed with this release. */
-const manualUrl = ({ manual }: ChaosExplanation): URL => new URL(manual, PACKAGE_ROOT);
+const manualUrl = ({ manual }: ChaosExplanation): URL => fileUrlOf(manual as ManualSection);
 
 /** The Markdown of the manual's section with the cure, from its title on. Undefined if the manual is not installed. */
 export function cureOf(explanation: ChaosExplanation): string | undefined {

@@ -2,6 +2,7 @@
 import { Command } from 'commander';
 import { printableLines } from '../model/printable.ts';
 import type { Console, Dependencies } from './dependencies.ts';
+import { filesCitedIn } from './manual.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';
 import { optionsOf } from './profiles.ts';
 
@@ -30,10 +31,14 @@ export function globalsOf(
   return { server, servers: parseServers(server), json: given.json === true };
 }
 
-/** Prints `value` as one line of JSON if `json` is set, otherwise prints `text()`. */
+/**
+ * Prints `value` as one line of JSON if `json` is set, otherwise prints `text()`. If that text cites the manual, standard
+ * error says where the page is, so that standard output does not depend on the installation.
+ */
 export function print({ console }: CommandContext, json: boolean, value: unknown, text: () => string): void {
   const shown = json ? JSON.stringify(value) : text();
   if (shown !== '') console.output.write(`${printableLines(shown)}\n`);
+  if (!json) for (const file of filesCitedIn(shown)) console.errors.write(`Manual: ${file}\n`);
 }
 
 /** Commander argument parser for repeatable options. */

@@ -45,6 +45,8 @@ export interface RunningNode {
   readonly admin: HostPort;
   /** RabbitMQ's management API, on the host of `admin`. */
   readonly managementPort?: number;
+  /** False if `admin` serves only health checks and metrics. */
+  readonly portal?: boolean;
   /** The node's id. Absent on a standalone node. */
   readonly clusterNode?: number;
   /** Present if clients must log in. */

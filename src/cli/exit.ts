@@ -36,16 +36,25 @@ export const EXIT_HELP = `Exit codes:
   74  the volume of the data folder has failed (start)
   130  interrupted`;
 
+/** The error of a node or of the client that a command reports in its own words. */
+export interface ErrorOrigin {
+  readonly code: string | undefined;
+  /** The URL under which that node serves the manual. */
+  readonly portal?: string | undefined;
+}
+
 /** An expected failure of a command. */
 export class CommandError extends Error {
   override readonly name = 'CommandError';
   readonly exitCode: ExitCode;
   /** A suggested fix, printed below the message. */
   readonly hint: string | undefined;
-  constructor(exitCode: ExitCode, message: string, hint?: string) {
+  readonly origin: ErrorOrigin | undefined;
+  constructor(exitCode: ExitCode, message: string, hint?: string, origin?: ErrorOrigin) {
     super(message);
     this.exitCode = exitCode;
     this.hint = hint;
+    this.origin = origin;
   }
 }
 

@@ -11,6 +11,7 @@ import type { CommandContext } from './command.ts';
 import { withCredentialOptions } from './credentials.ts';
 import type { Console, Dependencies } from './dependencies.ts';
 import { CommandError, EXIT, EXIT_HELP, toFailure } from './exit.ts';
+import { fullName, manualHelp, manualOfFailure } from './manual.ts';
 import { DEFAULT_SERVER } from './parse.ts';
 import { processConsole } from './process.ts';
 import { optionsOf } from './profiles.ts';
@@ -60,15 +61,19 @@ export async function cli(
     interrupt.abort();
   });
   let root: Command | undefined;
+  let invoked: Command | undefined;
   try {
     root = await commandTree(context, argv);
+    root.hook('preAction', (_root, command) => {
+      invoked = command;
+    });
     await root.parseAsync(argv, { from: 'user' });
     // When output is redirected to a file, a failure of the last write is only emitted on the next turn.
     await turn();
     const failure = unwritten();
-    return failure === null ? state.exitCode : report(failure, argv, console, root);
+    return failure === null ? state.exitCode : report(failure, argv, console, root, invoked);
   } catch (error) {
-    return state.readerGone ? EXIT.ok : report(unwritten() ?? error, argv, console, root);
+    return state.readerGone ? EXIT.ok : report(unwritten() ?? error, argv, console, root, invoked);
   } finally {
     forget();
   }
@@ -100,6 +105,7 @@ export async function commandTree(context: CommandContext, argv: readonly string
         writeErr: (text) => void console.errors.write(text),
         outputError: (text, write) => write(text.replace(/^error: /, 'callboard: ')),
       })
+      .addHelpText('after', () => manualHelp(command))
       .showHelpAfterError(`See "${fullName(command)} --help".`)
       .exitOverride();
   }
@@ -173,11 +179,6 @@ function wanted(root: Command, [first = '', ...rest]: readonly string[]): readon
   return named === undefined ? Object.values(commands) : [named];
 }
 
-/** The command's path, such as `callboard topic create`. */
-function fullName(command: Command): string {
-  return command.parent === null ? command.name() : `${fullName(command.parent)} ${command.name()}`;
-}
-
 /** Shows choices and defaults unquoted; commander would format them as JSON. */
 function describeOption({ description, argChoices, defaultValue }: Option): string {
   const choices = argChoices === undefined ? [] : [argChoices.join(', ')];
@@ -191,18 +192,20 @@ function everyCommand(command: Command): Command[] {
 }
 
 /** Prints the error and returns the exit code. */
-function report(error: unknown, argv: readonly string[], console: Console, root: Command | undefined): number {
+function report(error: unknown, argv: readonly string[], console: Console, root?: Command, invoked?: Command): number {
   // Commander has already printed its message. It also throws for --help and --version, with code 0.
   if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
   // A client has been created by then, so the profile is readable.
   const given = error instanceof CallboardError && root ? optionsOf(root, console.environment).server : undefined;
   const server = (given ?? console.environment.CALLBOARD_SERVER) || DEFAULT_SERVER;
-  const { exitCode, code, message, hint } = toFailure(error, server);
+  const failure = toFailure(error, server);
+  const { exitCode, code, message, hint } = failure;
+  const manual = invoked && manualOfFailure(error, failure, invoked);
   // A node's message can quote the text of other clients, and never has several lines of its own.
   const shown = error instanceof CallboardError ? printable(message) : message;
   const text = argv.includes('--json')
-    ? JSON.stringify({ error: { code, message, hint } })
-    : `callboard: ${shown}${hint === undefined ? '' : `\n${hint}`}`;
+    ? JSON.stringify({ error: { code, message, hint, manual } })
+    : [`callboard: ${shown}`, hint, manual && `Manual: ${manual}`].filter((line) => line !== undefined).join('\n');
   console.errors.write(`${printableLines(text)}\n`);
   return exitCode;
 }

@@ -8,6 +8,7 @@ import { parseQuantity, TIME_UNITS } from '../model/units.ts';
 import { usage } from './exit.ts';
 
 export const DEFAULT_SERVER = '127.0.0.1:7625';
+export const DEFAULT_ADMIN_PORT = 7680;
 
 /** Parses a duration such as `10s` or `2min` into milliseconds. A bare number means seconds. */
 export function parseDuration(text: string): number {

@@ -111,7 +111,7 @@ export class Publisher {
     const error = await abortable(this.#tally.sendLarge(this.#producer, message), this.#context.signal);
     if (error === null) return;
     const hint = `Raise the limit with "callboard topic alter ${message.topic} --set batchBytesMax=SIZE".`;
-    this.#reject(new CommandError(EXIT.refused, `${error.code}: ${error.message}`, hint));
+    this.#reject(new CommandError(EXIT.refused, `${error.code}: ${error.message}`, hint, { code: error.code }));
   }
 
   /** A file with CR-only line endings would silently become one message. Splitting at CR instead would break other data. */
@@ -134,12 +134,12 @@ export class Publisher {
   }
 
   /** Reports the current line as skipped, or throws to stop at it. */
-  #reject({ exitCode, message, hint = '' }: CommandError): void {
+  #reject({ exitCode, message, hint = '', origin }: CommandError): void {
     const { skipInvalid, unit } = this.#options;
     this.#tally.reject(skipInvalid);
     if (!skipInvalid) {
       const advice = `Nothing after it was sent. Use --skip-invalid to skip such ${unit}s. ${hint}`;
-      throw new CommandError(exitCode, `stopped at ${this.#location()}: ${message}`, advice.trim());
+      throw new CommandError(exitCode, `stopped at ${this.#location()}: ${message}`, advice.trim(), origin);
     }
     this.#context.console.errors.write(`callboard: skipped ${this.#location()}: ${message}\n`);
   }

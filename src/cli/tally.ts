@@ -143,7 +143,8 @@ export class Tally {
     const which = this.#sent === 1 ? 'the message was' : `${this.#failed} of ${this.#sent} messages were`;
     const stopped = this.stoppedAt === null ? '' : `stopped at ${this.stoppedAt}: `;
     const outcome = this.#onlyRefusals ? 'not stored' : 'not acknowledged';
-    throw new CommandError(exitCode, `${stopped}${which} ${outcome}: ${error?.code}: ${error?.message}`, error?.hint);
+    const message = `${stopped}${which} ${outcome}: ${error?.code}: ${error?.message}`;
+    throw new CommandError(exitCode, message, error?.hint, { code: error?.code });
   }
 
   #seconds(): number {

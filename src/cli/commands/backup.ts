@@ -125,7 +125,9 @@ async function usingCluster<T>(
       throw new CallboardError(error.code, `${error.message}; --exclude leaves a topic out of the backup`, error);
     // These refusals say what to do, and the code's general hint is about malformed requests.
     const isExplained = error instanceof CallboardError && ['INVALID_REQUEST', 'BATCH_TOO_LARGE'].includes(error.code);
-    throw isExplained ? new CommandError(EXIT.refused, printable(error.message)) : error;
+    throw isExplained
+      ? new CommandError(EXIT.refused, printable(error.message), undefined, { code: error.code })
+      : error;
   }
 }
 

@@ -2,6 +2,8 @@
 import { type Command, Option } from 'commander';
 import { connectableHost, formatHostPort } from '../../model/host-port.ts';
 import { formatListener, openListeners } from '../../model/listeners.ts';
+import { MANUAL_INDEX, webPathOf } from '../../model/manual.ts';
+import { fileUrlOf } from '../../model/manual-file.ts';
 import { type CommandContext, command, print } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, exitCodeOf } from '../exit.ts';
@@ -84,9 +86,12 @@ function banner(version: string, node: RunningNode): string {
   const local = formatHostPort(connectableHost(node.native.host), node.native.port);
   const server = node.tls?.includes('native') ? `tls://${local}` : local;
   const elsewhere = server === '127.0.0.1:7625' ? '' : ` --server ${server}`;
+  const scheme = node.tls?.includes('admin') ? 'https' : 'http';
+  const portal = `${scheme}://${formatHostPort(connectableHost(node.admin.host), node.admin.port)}`;
   return `Callboard ${version}: ${node.clusterNode ? `cluster node ${node.clusterNode}` : 'one node'}, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
-  admin    ${node.tls?.includes('admin') ? 'https' : 'http'}://${formatHostPort(node.admin.host, node.admin.port)} (portal, /api/v1, /health/live, /health/ready, /metrics)${management}
+  admin    ${scheme}://${formatHostPort(node.admin.host, node.admin.port)} (portal, /api/v1, /health/live, /health/ready, /metrics)${management}
+  manual   ${node.portal === false ? fileUrlOf(MANUAL_INDEX) : `${portal}/${webPathOf(MANUAL_INDEX)}`}
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${ackGuarantee(node)}
 

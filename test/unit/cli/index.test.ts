@@ -1,11 +1,17 @@
 /** Tests the CLI's help, usage errors, exit codes and signal handling, and the `start` and `config` commands. */
+
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
+import { print } from '../../../src/cli/command.ts';
 import { type Console, cli } from '../../../src/cli/index.ts';
+import { fileUrlOf } from '../../../src/model/manual-file.ts';
 import { fakeNode, testConsole, testDependencies } from '../../support/console.ts';
 import { freePort } from '../../support/node.ts';
 import { until } from '../../support/until.ts';
@@ -73,12 +79,56 @@ test('an unreachable node exits with 3, with its address and a hint', async (t) 
   t.is(await cli(['status', '--timeout', '300ms'], testDependencies(), console), 3);
   t.true(console.err().startsWith(`callboard: no node answers at ${server}: `), console.err());
   t.regex(console.err(), /Start one with "callboard start"/);
+  const manual = fileUrlOf('docs/guides/troubleshooting.md#a-client-cannot-connect').href;
+  t.true(console.err().endsWith(`\nManual: ${manual}\n`), console.err());
   const json = testConsole();
   t.is(await cli(['topic', 'list', '--timeout', '300ms', '--server', server, '--json'], testDependencies(), json), 3);
-  t.is(JSON.parse(json.err()).error.code, 'DISCONNECTED');
+  t.like(JSON.parse(json.err()).error, { code: 'DISCONNECTED', manual });
   const joined = testConsole();
   t.is(await cli(['status', '--timeout', '300ms', `--server=${server}`], testDependencies(), joined), 3);
   t.true(joined.err().startsWith(`callboard: no node answers at ${server}: `), joined.err());
+});
+
+test("a refusal of the admin API leads to that node's manual, if the node has one", async (t) => {
+  let error = {};
+  const server = createServer((_request, response) => response.writeHead(403).end(JSON.stringify({ error })));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => server.close());
+  const host = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const cases = [
+    [{ code: 'BANNED', manual: '//elsewhere' }, `http://${host}/prefix/docs/guides/security.html#bans`],
+    [{ code: 'BANNED' }, fileUrlOf('docs/guides/security.md#bans')],
+    [{ code: 'INVALID_REQUEST' }, fileUrlOf('docs/guides/export-apply.md')],
+  ] as const;
+  for (const [fields, url] of cases) {
+    error = { message: 'refused', ...fields };
+    const console = testConsole();
+    t.is(await cli(['export', '--admin', `http://ann:secret@${host}/prefix/`], testDependencies(), console), 4);
+    t.is(console.err(), `callboard: refused\nManual: ${url}\n`);
+  }
+});
+
+test('a failed start leads to the section that its error cites, or else to the common causes', async (t) => {
+  const cases = [
+    ['see docs/guides/tls.md#transports.', 'docs/guides/tls.md#transports'],
+    ['see docs/guides/of-a-plugin.md.', 'docs/guides/troubleshooting.md#a-node-does-not-start'],
+  ] as const;
+  for (const [message, section] of cases) {
+    const console = testConsole();
+    t.is(
+      await cli(['start'], { ...testDependencies(), startNode: () => Promise.reject(new Error(message)) }, console),
+      1,
+    );
+    t.is(console.err(), `callboard: ${message}\nManual: ${fileUrlOf(section)}\n`);
+  }
+});
+
+test('if the output cites the manual, only standard error says where that is', async (t) => {
+  const console = testConsole();
+  print({ console } as never, false, null, () => 'slow; see docs/guides/slow-disks.md');
+  await until(() => console.err() !== '');
+  t.is(console.out(), 'slow; see docs/guides/slow-disks.md\n');
+  t.is(console.err(), `Manual: ${fileUrlOf('docs/guides/slow-disks.md')}\n`);
 });
 
 test('an interrupt ends a command that is waiting for the node', async (t) => {
@@ -105,6 +155,7 @@ test('start prints a banner and stops the node gracefully on an interrupt', asyn
   t.regex(console.out(), /^Callboard 1\.2\.3: one node, 2 shards, Node \d+/);
   t.regex(console.out(), /clients {2}127\.0\.0\.1:7700/);
   t.regex(console.out(), /admin {4}http:\/\/127\.0\.0\.1:7680/);
+  t.regex(console.out(), /manual {3}http:\/\/127\.0\.0\.1:7680\/docs\/\n/);
   t.regex(console.out(), /data {5}\/srv\/callboard \(written directly\)/);
   t.regex(console.out(), /an ack {3}means that the record is on disk, fsynced/);
   t.regex(console.out(), /npx callboard pub orders "hello" --server 127\.0\.0\.1:7700/);
