@@ -2,6 +2,9 @@
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
+  external_labels:
+    # The address at which your browser reaches the portal, without a slash at the end. The alerts link to its manual.
+    callboard_portal: http://127.0.0.1:7680
 rule_files: [rules.yml]
 scrape_configs:
   - job_name: callboard

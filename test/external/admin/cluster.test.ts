@@ -200,6 +200,12 @@ test('an alert fires once and clears once, although the webhook and then the con
     { retryErrors: true },
   );
   await notified('lag', 'cleared');
-  for (const events of [received, await published(), (await api('GET /alerts/events')).items.reverse()])
+  for (const events of [received, await published(), (await api('GET /alerts/events')).items.reverse()]) {
     t.deepEqual(statesOf('lag', events), ['firing', 'cleared']);
+    const manual = 'docs/guides/troubleshooting.md#a-group-falls-behind';
+    t.like(
+      events.findLast(({ rule }: AlertEvent) => rule === 'lag'),
+      { manual },
+    );
+  }
 });

@@ -7,7 +7,7 @@ import type { Broker } from '../broker.ts';
 import type { Sampler } from '../monitoring/sampler.ts';
 import { AlertEvaluator, type AlertEvent, type AlertState } from './evaluator.ts';
 import { type Notifier, notifiersOf } from './notifiers.ts';
-import { type AlertRule, APP_MEASURES, DEFAULT_RULES, MEASURES } from './rules.ts';
+import { type AlertRule, APP_MEASURES, DEFAULT_RULES, MEASURES, sectionOfAlert } from './rules.ts';
 
 const RULES = 'alert-rules';
 const ALERTS = 'alerts';
@@ -61,15 +61,11 @@ export class Alerts {
     if (members.length === 0 && snapshot.nodes.get(node)?.status.storage.stallMs) this.#unsaved ??= new Map();
     else await this.#save();
     const { value: before, version } = await this.#read('state', NO_ALERTS);
-    const after = this.#evaluator.evaluate(
-      before,
-      await this.rules(),
-      (measure) => MEASURES[measure].read(snapshot),
-      snapshot.at,
-    );
+    const rules = await this.rules();
+    const after = this.#evaluator.evaluate(before, rules, (measure) => MEASURES[measure].read(snapshot), snapshot.at);
     if (after !== before) await this.#write('state', after, version);
     const deliveries = notifiersOf(this.#broker, signal).map((notifier) =>
-      this.#deliver(notifier, after.events, snapshot.cluster.cluster).catch((error: Error) => {
+      this.#deliver(notifier, after.events, rules, snapshot.cluster.cluster).catch((error: Error) => {
         if (!signal.aborted)
           this.#broker.host.logger.warn(
             { target: notifier.name, error: error.message },
@@ -80,10 +76,16 @@ export class Alerts {
     await Promise.all(deliveries);
   }
 
-  async #deliver({ name, send }: Notifier, events: readonly AlertEvent[], cluster: string): Promise<void> {
+  async #deliver(
+    { name, send }: Notifier,
+    events: readonly AlertEvent[],
+    rules: readonly AlertRule[],
+    cluster: string,
+  ): Promise<void> {
     let { value: delivered, version } = await this.#read(name, 0);
     for (const event of events.filter(({ id }) => id > delivered)) {
-      await send(JSON.stringify({ cluster, ...event }));
+      const manual = sectionOfAlert(rules.find((rule) => rule.name === event.rule)?.measure);
+      await send(JSON.stringify({ cluster, ...event, manual }));
       version = await this.#write(name, event.id, version);
     }
   }

@@ -1,5 +1,6 @@
 /** Alert rules, and the values that they can watch. */
 import { expiresSoon } from '../../../model/certificates.ts';
+import type { ManualSection } from '../../../model/manual.ts';
 import type { MetricName } from '../../../model/metrics.ts';
 import type { NodeReply } from '../../../requests/request.ts';
 import { diskUsed, gaugesOf, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
@@ -9,6 +10,13 @@ import { APP_SERIES, appGauge, type Snapshot } from '../monitoring/sampler.ts';
 export interface Measurement {
   readonly values: ReadonlyMap<string, number | null>;
   readonly complete: boolean;
+}
+
+interface MeasureKind {
+  readonly unit: string;
+  /** What to do if the value is too high. */
+  readonly manual: ManualSection;
+  read(snapshot: Snapshot): Measurement;
 }
 
 /** Errors that are the broker's fault, not the client's. */
@@ -87,9 +95,14 @@ function appLimitPercent(snapshot: Snapshot): Measurement {
 
 /** Nodes of release 0.3.0 lack these. */
 export const APP_MEASURES = {
-  appLimitPercent: { unit: 'percent of this limit in use', read: appLimitPercent },
+  appLimitPercent: {
+    unit: 'percent of this limit in use',
+    manual: 'docs/guides/apps.md#limits',
+    read: appLimitPercent,
+  },
   appsFull: {
     unit: 'storage limit that refuses new messages',
+    manual: 'docs/reference/symptoms.md#an-app-is-full',
     read: (snapshot: Snapshot): Measurement => ({
       values: gaugesOf(snapshot.samples, 'app_full'),
       complete: knowsApps(snapshot),
@@ -97,6 +110,7 @@ export const APP_MEASURES = {
   },
   appRefusalsPerMinute: {
     unit: 'refusals per minute',
+    manual: 'docs/guides/monitoring.md#refusals',
     read(snapshot: Snapshot): Measurement {
       const rateOf = APP_SERIES.refusals(snapshot);
       const apps = [...gaugesOf(snapshot.samples, 'app_full').keys()];
@@ -104,14 +118,23 @@ export const APP_MEASURES = {
       return { values, complete: knowsApps(snapshot) };
     },
   },
-};
+} satisfies Record<string, MeasureKind>;
 
 export const MEASURES = {
   ...APP_MEASURES,
-  lagMessages: { unit: 'messages of lag', read: groupLag('messages') },
-  lagSeconds: { unit: 'seconds of lag', read: groupLag('seconds') },
+  lagMessages: {
+    unit: 'messages of lag',
+    manual: 'docs/guides/troubleshooting.md#a-group-falls-behind',
+    read: groupLag('messages'),
+  },
+  lagSeconds: {
+    unit: 'seconds of lag',
+    manual: 'docs/guides/troubleshooting.md#a-group-falls-behind',
+    read: groupLag('seconds'),
+  },
   queuePending: {
     unit: 'pending messages',
+    manual: 'docs/guides/troubleshooting.md#a-queue-is-stuck',
     read: ({ samples, complete }) => ({
       values: totalsBy(samples, 'queue_pending_messages'),
       complete,
@@ -119,6 +142,7 @@ export const MEASURES = {
   },
   deadLetters: {
     unit: 'unresolved dead letters',
+    manual: 'docs/guides/queues.md#dead-letters',
     // An unavailable partition leaves its topic out.
     read: ({ samples, complete, cluster }) => ({
       values: totalsBy(samples, 'dead_letter_messages'),
@@ -127,48 +151,59 @@ export const MEASURES = {
   },
   diskUsedPercent: {
     unit: 'percent of its disk in use',
+    manual: 'docs/guides/troubleshooting.md#the-disk-is-full',
     read: perNode((status) => 100 * diskUsed(status)),
   },
   shardsOutOfMemory: {
     unit: 'shards that refuse new things for lack of memory',
+    manual: 'docs/reference/capacity.md#when-memory-is-full',
     // The subject names the limit, so that the notification does.
     read: perNodeAndLabel('heap_refusing_shards', (shards) => shards),
   },
   shardLoadPercent: {
     unit: 'percent load',
+    manual: 'docs/guides/sizing.md#a-saturated-shard',
     read: perNodeAndLabel('shard_load_ratio', (ratio) => 100 * ratio, 'shard-'),
   },
   certificatesExpiring: {
     unit: 'certificate that expires within 14 days',
+    manual: 'docs/guides/tls.md#renewing-a-certificate',
     read: perNodeAndLabel('certificate_expiry_seconds', (seconds) => Number(expiresSoon(1_000 * seconds))),
   },
   clockSkewSeconds: {
     unit: "seconds between its clock and the broker's time",
+    manual: 'docs/guides/clocks.md#when-the-alert-fires',
     read: perNode(({ clockSkewMs }) => Math.round(Math.abs(clockSkewMs ?? 0) / 1_000)),
   },
   diskWriteMs: {
     unit: 'ms for a durable write',
+    manual: 'docs/guides/slow-disks.md#when-a-disk-goes-bad',
     read: perNode(({ storage }) => storage.stallMs ?? storage.writeMs ?? 0),
   },
   errorsPerMinute: {
     unit: 'server errors per minute',
+    manual: 'docs/guides/monitoring.md#refusals',
     read: ({ rates }) =>
       ofCluster(rates && 60 * sum(SERVER_ERRORS.map((code) => totalsBy(rates, 'request_errors', 1).get(code) ?? 0))),
   },
   underReplicatedPartitions: {
     unit: 'under-replicated partitions',
+    manual: 'docs/guides/cluster.md#operating',
     read: ({ cluster }) => ofCluster(replicationOf(cluster).underReplicated),
   },
   unavailablePartitions: {
     unit: 'unavailable partitions',
+    manual: 'docs/guides/troubleshooting.md#the-cluster-has-no-quorum',
     read: ({ cluster }) => ofCluster(replicationOf(cluster).unavailable),
   },
   nodesDown: {
     unit: 'nodes down',
+    manual: 'docs/guides/cluster.md#operating',
     read: ({ cluster }) => ofCluster(cluster.nodes.filter(({ alive }) => !alive).length),
   },
   nodeImpairments: {
     unit: 'impairment',
+    manual: 'docs/reference/cluster.md#partly-broken-nodes',
     read: ({ cluster }) => ({
       // The subject names the cause, so that the notification does.
       values: new Map(
@@ -179,6 +214,7 @@ export const MEASURES = {
   },
   setAsideFiles: {
     unit: 'files of set-aside records',
+    manual: 'docs/guides/recovery.md#when-a-disk-goes-back-in-time',
     read: ({ cluster }) => ({
       values: new Map(cluster.nodes.map(({ node, setAside = 0 }) => [`node-${node}`, setAside])),
       complete: true,
@@ -186,16 +222,23 @@ export const MEASURES = {
   },
   mirrorProblems: {
     unit: 'problems; see "callboard mirror status"',
+    manual: 'docs/reference/mirrors.md#problems',
     // The subject names the cause, so that the notification does.
     read: (snapshot) => ofMirrors(snapshot, 'mirror_problems'),
   },
-  mirrorLagSeconds: { unit: 'seconds of lag', read: (snapshot) => ofMirrors(snapshot, 'mirror_lag_seconds') },
+  mirrorLagSeconds: {
+    unit: 'seconds of lag',
+    manual: 'docs/reference/mirrors.md#what-a-disaster-would-cost',
+    read: (snapshot) => ofMirrors(snapshot, 'mirror_lag_seconds'),
+  },
   backupAgeSeconds: {
     unit: 'seconds since the last backup',
+    manual: 'docs/guides/backup.md#a-nightly-job',
     read: ({ samples }) => ofCluster(samples.find(([name]) => name === 'backup_age_seconds')?.[2] ?? null),
   },
   pluginsFailing: {
     unit: 'instances down or stalled',
+    manual: 'docs/reference/symptoms.md#a-plugin-or-connector-fails',
     read: ({ samples, complete }) => {
       const up = totalsBy(samples, 'plugin_up');
       // A disabled plugin is neither up nor failing. Without a value, its alert clears at once.
@@ -207,11 +250,16 @@ export const MEASURES = {
   },
   connectorsFailing: {
     unit: 'instances retrying, stalled, invalid or mismatched',
+    manual: 'docs/reference/symptoms.md#a-plugin-or-connector-fails',
     read: ({ samples, complete }) => ({ values: totalsBy(samples, 'connector_failing'), complete }),
   },
-} satisfies Record<string, { unit: string; read(snapshot: Snapshot): Measurement }>;
+} satisfies Record<string, MeasureKind>;
 
 export type Measure = keyof typeof MEASURES;
+
+/** The section for an alert of this measure. Its rule may have been deleted, or have a measure of a later release. */
+export const sectionOfAlert = (measure: Measure | null | undefined): ManualSection =>
+  (measure && MEASURES[measure]?.manual) ?? 'docs/guides/monitoring.md#built-in-alerts';
 
 export interface AlertRule {
   readonly name: string;

@@ -1,7 +1,7 @@
 /** Firing alerts, their history and their rules. */
 import { Type } from '@sinclair/typebox';
 import type { AlertEvent } from '../alerts/evaluator.ts';
-import { DEFAULT_RULES, MEASURES, type Measure } from '../alerts/rules.ts';
+import { DEFAULT_RULES, MEASURES, type Measure, sectionOfAlert } from '../alerts/rules.ts';
 import { type Api, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { invalid, notFound } from '../errors.ts';
@@ -36,6 +36,8 @@ export function checkRuleName(name: string): void {
 /** The measure tells what kind of thing the subject is. It is null if the rule has been deleted. */
 export type ListedAlert = AlertEvent & {
   readonly measure: Measure | null;
+  /** The section of the manual that says what to do, as a path below the portal's address. */
+  readonly manual: string;
   /** `value` and `text` are from when the alert fired. `valueNow` is null if it cannot be measured, or was not asked for. */
   readonly valueNow?: number | null;
 };
@@ -46,7 +48,10 @@ export function alertRoutes(api: Api): void {
 
   async function withMeasures(events: readonly AlertEvent[]): Promise<ListedAlert[]> {
     const measures = new Map((await alerts.rules()).map(({ name, measure }) => [name, measure]));
-    return events.map((event) => ({ ...event, measure: measures.get(event.rule) ?? null }));
+    return events.map((event) => {
+      const measure = measures.get(event.rule) ?? null;
+      return { ...event, measure, manual: sectionOfAlert(measure) };
+    });
   }
 
   const measured = Type.Boolean({ default: false, description: 'Measure the present value of each, as valueNow.' });
