@@ -4,11 +4,13 @@ import type { Impact } from '../model/impact.ts';
 
 export class RequestError extends Error {
   readonly status: number;
+  readonly code: string | undefined;
   readonly hint: string | undefined;
 
-  constructor(status: number, { message, hint }: { message: string; hint?: string }) {
+  constructor(status: number, { code, message, hint }: { code?: string; message: string; hint?: string }) {
     super(message);
     this.status = status;
+    this.code = code;
     this.hint = hint;
   }
 }

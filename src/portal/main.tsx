@@ -1,11 +1,14 @@
 /** The portal's frame: login, navigation, theme and the current page. */
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
+import { MANUAL_INDEX } from '../model/manual.ts';
 import { refresh, request, useApi } from './api.ts';
 import { type Caller, CallerContext } from './caller.ts';
 import { Icon } from './components/icon.tsx';
 import { Badge, Empty, Pending, Problem } from './components/layout.tsx';
+import { ManualLink, PageSection } from './components/manual.tsx';
 import { plural } from './format.ts';
+import { sectionOfPage } from './help.ts';
 import { LoginPage } from './pages/login.tsx';
 import { UndoOffer } from './pages/undo.tsx';
 import { installRenderRules } from './render-rules.ts';
@@ -63,6 +66,10 @@ function Sidebar({ caller, current }: { caller: Caller; current: string }) {
           </div>
         ))}
       </nav>
+      <ManualLink to={MANUAL_INDEX}>
+        <Icon name="book" />
+        Manual
+      </ManualLink>
       <footer>
         <span>
           {caller.secured && <strong>{caller.user}</strong>}
@@ -87,7 +94,11 @@ function CurrentPage({ path, segments }: { path: string; segments: string[] }) {
     .find((route) => route.path === path);
   if (route === undefined) return <Empty title="Page not found">Choose a page from the menu.</Empty>;
   const [name = '', tab = ''] = segments.map(decodeURIComponent);
-  return name !== '' && route.detail ? <route.detail name={name} tab={tab} /> : <route.page tab={name} />;
+  return (
+    <PageSection.Provider value={sectionOfPage(path, route.detail ? tab : name)}>
+      {name !== '' && route.detail ? <route.detail name={name} tab={tab} /> : <route.page tab={name} />}
+    </PageSection.Provider>
+  );
 }
 
 function GuardedPage(props: Parameters<typeof CurrentPage>[0]) {

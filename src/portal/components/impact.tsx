@@ -1,7 +1,9 @@
 /** Shows in a dialog what its action would do to messages and their consumers. */
+
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Impact } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
+import { Advice, Cited, type ShownError } from './manual.tsx';
 
 /** The response of a dry run. Null if the input changes nothing that has an impact. */
 export type Previewed = { readonly impact?: Impact } | null;
@@ -25,7 +27,7 @@ export function ImpactPreview<Values>({
   values: Values;
   load: (values: Values) => Promise<Previewed>;
 }) {
-  const [state, setState] = useState<{ values: Values; impact?: Impact; error?: Error & { hint?: string } }>();
+  const [state, setState] = useState<{ values: Values; impact?: Impact; error?: ShownError }>();
   const opened = useRef(values);
   useEffect(() => {
     let isCurrent = true;
@@ -48,7 +50,7 @@ export function ImpactPreview<Values>({
   if (state.error)
     return (
       <p class="notice warn">
-        The dry run failed: {state.error.message} {state.error.hint}
+        The dry run failed: <Cited text={state.error.message} /> <Advice error={state.error} />
       </p>
     );
   return state.impact ? <ImpactLines impact={state.impact} /> : null;

@@ -1,9 +1,10 @@
 /** The building blocks of a page. */
 import type { ComponentChildren } from 'preact';
-import { useEffect } from 'preact/hooks';
+import { useContext, useEffect } from 'preact/hooks';
 import { useCaller } from '../caller.ts';
 import { count } from '../format.ts';
 import { Icon } from './icon.tsx';
+import { Advice, Cited, ManualLink, PageSection, type ShownError } from './manual.tsx';
 
 export type Content = ComponentChildren;
 export type Tone = 'good' | 'warn' | 'bad' | 'accent';
@@ -29,7 +30,13 @@ export function Page({ title, about, parent, actions, error, children }: PagePro
           <h1>{title}</h1>
           {about && <p>{about}</p>}
         </div>
-        <div class="row">{actions}</div>
+        <div class="row">
+          {actions}
+          <ManualLink to={useContext(PageSection)}>
+            <Icon name="help" />
+            Help
+          </ManualLink>
+        </div>
       </header>
       <Problem error={error} />
       {children}
@@ -94,10 +101,13 @@ export const EmptyList = ({ of, command, children }: { of: string; command?: str
     <Empty title={`No ${of} that you may see`}>{children}</Empty>
   );
 
-export const Problem = ({ error }: { error?: Error & { hint?: string } }) =>
+export const Problem = ({ error }: { error?: ShownError }) =>
   error ? (
     <div class="notice bad" role="alert">
-      <strong>{error.message}</strong> {error.hint}
+      <strong>
+        <Cited text={error.message} />
+      </strong>{' '}
+      <Advice error={error} />
     </div>
   ) : null;
 

@@ -1,11 +1,13 @@
 /** Who is being refused and why, as the Overview and the pages of a topic and of an app show it. */
 import type { Refusal } from '../../model/activity/refusals.ts';
+import { sectionOfError } from '../../model/error-sections.ts';
 import { OTHER } from '../../model/metrics.ts';
 import type { MissingNode } from '../../services/admin/monitoring/reports.ts';
 import type { Refusals } from '../../services/admin/routes/refusals.ts';
 import { path, useApi, withQuery } from '../api.ts';
 import { age, compact, count, time } from '../format.ts';
 import { Badge, Card, Empty, Links } from './layout.tsx';
+import { Cited, ManualLink } from './manual.tsx';
 import { type Column, PagedTable, Rows } from './table.tsx';
 
 type Filter = { readonly topic?: string; readonly user?: string };
@@ -55,7 +57,10 @@ function topicOf({ topic, code }: Refusal, seesCluster: boolean) {
 
 const causeOf = ({ code, message, perSecond }: Refusal) => (
   <>
-    <Badge tone={perSecond > 0 ? 'bad' : undefined}>{code}</Badge> {message}
+    <ManualLink to={sectionOfError(code) ?? 'docs/guides/monitoring.md#refusals'}>
+      <Badge tone={perSecond > 0 ? 'bad' : undefined}>{code}</Badge>
+    </ManualLink>{' '}
+    <Cited text={message} />
   </>
 );
 

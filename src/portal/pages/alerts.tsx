@@ -1,11 +1,13 @@
 /** Firing alerts, their rules and their history. */
 
+import type { ManualSection } from '../../model/manual.ts';
 import { showQuantity } from '../../model/units.ts';
 import type { AlertRule, Measure } from '../../services/admin/alerts/rules.ts';
 import type { ListedAlert } from '../../services/admin/routes/alerts.ts';
 import { path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, Page, Tabs } from '../components/layout.tsx';
+import { ManualLink } from '../components/manual.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
 import { duration, parseDuration, time } from '../format.ts';
 import { hrefOf } from './amqp-object.tsx';
@@ -147,6 +149,7 @@ const EVENTS: readonly Column<ListedAlert>[] = [
   ['Rule', ({ rule }) => <strong>{rule}</strong>, '', 'rule'],
   ['Subject', subjectOf, '', 'subject'],
   ['Details', detailsOf, 'text'],
+  ['Manual', ({ manual }) => <ManualLink to={manual as ManualSection}>What to do</ManualLink>],
 ];
 
 export function AlertsPage({ tab }: { tab: string }) {

@@ -3,6 +3,8 @@ import { useState } from 'preact/hooks';
 import { refresh, request, useApi } from '../api.ts';
 import { Input } from '../components/action.tsx';
 import { Problem } from '../components/layout.tsx';
+import { ManualLink } from '../components/manual.tsx';
+import { sectionOfPage } from '../help.ts';
 import { leaveForProvider } from '../single-sign-on.ts';
 
 /** @param refusal why the login through the provider has failed. */
@@ -47,6 +49,9 @@ export function LoginPage({ refusal }: { refusal?: Error }) {
         <button type="submit" class={hasProvider ? undefined : 'primary'}>
           Log in
         </button>
+        <p>
+          <ManualLink to={sectionOfPage('login')}>Help</ManualLink>
+        </p>
       </form>
     </main>
   );

@@ -5,6 +5,8 @@ import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { connect, UnrecoverableError } from '../../../src/client/index.ts';
+import { webPathOf } from '../../../src/model/manual.ts';
+import { sectionOfPage } from '../../../src/portal/help.ts';
 import { indentJson } from '../../../src/portal/messages/decode.ts';
 import { open, subscribe } from '../../support/amqp/harness.ts';
 import { apiClient, basic } from '../../support/http.ts';
@@ -84,8 +86,24 @@ inBrowser('every page of a new node opens without an error', async (t) => {
     const path = String(await link.getAttribute('href')).slice(2);
     await visit(path);
     t.deepEqual(await page.locator('[role=alert]').allTextContents(), [], path);
+    const help = page.getByRole('link', { name: 'Help', exact: true });
+    t.is(await help.getAttribute('href'), webPathOf(sectionOfPage(path)), path);
   }
+  await visit('access/bans');
+  await page.locator('.page-header a[href="docs/guides/security.html#bans"]').waitFor();
+  t.is(await page.getByRole('link', { name: 'Manual', exact: true }).getAttribute('href'), 'docs/');
   t.deepEqual(problems, []);
+});
+
+inBrowser('an error links to the section of its code and to one that it cites, and to nothing else', async (t) => {
+  const { page, visit } = portal;
+  await visit(`topics/${encodeURIComponent('https://example.com/docs/guides/a.md docs/guides/tls.md#transports')}`);
+  await page.getByRole('alert').waitFor();
+  const links = await page.getByRole('alert').getByRole('link').all();
+  t.deepEqual(await Promise.all(links.map((link) => link.getAttribute('href'))), [
+    'docs/guides/tls.html#transports',
+    'docs/reference/symptoms.html#publishes-are-refused',
+  ]);
 });
 
 inBrowser('an operator finds and deletes an MQTT session and a retained message', async (t) => {
@@ -658,6 +676,9 @@ inBrowser('alerts link to their queue, dead letters and AMQP queue', async (t) =
     await page.getByRole('link', { name: subject, exact: true }).first().click();
     await t.notThrowsAsync(page.getByRole('heading', { level: 1, name: heading }).waitFor());
   }
+  await visit('alerts');
+  const advice = page.getByRole('row', { name: /faxes\.dlq/ }).getByRole('link', { name: 'What to do' });
+  t.is(await advice.first().getAttribute('href'), 'docs/guides/queues.html#dead-letters');
   for (const index of rules.keys()) await api(`DELETE /alerts/rules/linked-${index}`);
 });
 
