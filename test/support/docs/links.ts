@@ -5,7 +5,7 @@ import { dirname, join, relative } from 'node:path';
 const withoutBlocks = (text: string): string => text.replace(/^ *```[\s\S]*?^ *```/gm, '');
 
 /** Returns a page's explicit anchors, and those that GitHub derives from its headings. */
-function anchorsOf(text: string): string[] {
+export function anchorsOf(text: string): string[] {
   const headings = withoutBlocks(text).match(/(?<=^#+ ).*/gm) ?? [];
   return [
     ...headings.map((heading) =>
