@@ -97,12 +97,12 @@ inBrowser('every page of a new node opens without an error', async (t) => {
 
 inBrowser('an error links to the section of its code and to one that it cites, and to nothing else', async (t) => {
   const { page, visit } = portal;
-  await visit(`topics/${encodeURIComponent('https://example.com/docs/guides/a.md docs/guides/tls.md#transports')}`);
+  await visit(`topics/${encodeURIComponent('docs/guides/tls.md //a/docs/guides/b.md')}`);
   await page.getByRole('alert').waitFor();
   const links = await page.getByRole('alert').getByRole('link').all();
   t.deepEqual(await Promise.all(links.map((link) => link.getAttribute('href'))), [
-    'docs/guides/tls.html#transports',
-    'docs/reference/symptoms.html#publishes-are-refused',
+    'docs/guides/tls.html',
+    'docs/reference/limits.html#topics-and-the-cluster',
   ]);
 });
 
