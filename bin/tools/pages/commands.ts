@@ -11,7 +11,8 @@ import { code, table } from './markdown.ts';
 const SETTING_FLAGS = settingDescriptions.map(({ flag }) => flag);
 
 /** Options that the page explains once. The switch `--admin` of `user add` is another option than `--admin URL`. */
-const isCommon = ({ long, required }: Option): boolean => long === '--timeout' || (long === '--admin' && required);
+const isCommon = ({ long, required }: Option): boolean =>
+  long === '--timeout' || long === '--dry-run' || (long === '--admin' && required);
 
 const flagsOf = ({ options }: Command): string[] =>
   options.flatMap((option) => (option.hidden || isCommon(option) ? [] : [option.long ?? '']));
