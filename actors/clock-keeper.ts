@@ -7,6 +7,13 @@
  * that controller sets the time from their machines' clocks. They can therefore become leaders before they have the
  * cluster's time, but do not report that they are ready until they have it.
  *
+ * Every second, the controller asks each node for the time on its machine's clock, and the node in turn asks the
+ * controller for the broker's time.
+ *
+ * A response tells the other node's time only to within the round trip of the request, so it yields a range of possible
+ * times. A node corrects its own time just far enough to fall within that range. A slow link widens the range, and so
+ * is never mistaken for a wrong clock.
+ *
  * Lives on: shard 0. View: this node's clock, and on the controller those of all nodes.
  */
 import type { Actor, Address, Context, PeersChanged } from '../runtime/actor.ts';

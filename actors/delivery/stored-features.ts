@@ -1,4 +1,11 @@
-/** Makes earlier releases refuse the data folders before an actor stores what they would misread. */
+/**
+ * Makes earlier releases refuse the data folders before an actor stores what they would misread.
+ *
+ * Two AMQP features cannot wait until their feature markers are committed, because the routing of messages would have
+ * to stop meanwhile. For the markers `3/hash-exchanges` and `3/held-messages`, the queue coordinator therefore calls
+ * `features.enable` when it writes or replays the feature's first record, and continues without waiting for the result.
+ * A client's declaration that needs one of these features is still refused until all nodes have the feature's level.
+ */
 
 import { type FeatureWith, FORMATS_DOCUMENTS, markerOf, supports } from '../../src/model/features.ts';
 import { requireFormat } from '../messaging/require-format.ts';

@@ -2,6 +2,10 @@
  * Gives restored topics the offsets, queues and delayed messages of a backup. The command has copied the backup's state
  * logs to a hidden topic, as a mirror copies those of its source, so they are adopted as in a promotion. An interrupted
  * adoption is taken back unless its state is installed, and the command then repeats it.
+ *
+ * If the node crashes during the adoption, the next `mirrors` actor ends the suspension without waiting for the
+ * command. It gives the logs their own state back, unless the merge was complete. A repeated command recognizes the
+ * hidden and the kept topics, and continues with them.
  */
 
 import { coordinatorOf } from '../../src/core/group/hash.ts';

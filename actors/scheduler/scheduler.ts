@@ -5,6 +5,10 @@
  * The handle by which a client cancels a delayed message contains the message's original due time. The scheduler therefore
  * remembers its latest 16 shifts for steps of the clock, so that it can still find the message of an older handle.
  *
+ * When the clock steps, the scheduler logs a shift of the due times. It always writes a snapshot with the new due times
+ * too, because a node below feature level 8 would ignore the shift. While the cluster is below that level, the
+ * scheduler shifts nothing.
+ *
  * Lives on: shard `key % shards`. View: the waiting messages of its partitions.
  */
 

@@ -1,4 +1,26 @@
-/** The tasks of `npm run bench`, `test:long` and `generate`. Each runs Node once or several times. */
+/**
+ * The tasks of `npm run bench`, `test:long` and `generate`. Each runs Node once or several times. Those of `test:long`
+ * run these tests:
+ *
+ * - `npm run test:long`: Every stage but `hosts` at full size, except the tests of the next five tasks
+ * - `npm run test:long -- powercuts`: 500 simulated power failures, and a check that a removed fsync is detected
+ * - `npm run test:long -- histories`: 2,500 seeded storage workloads, starting at `TEST_SEED`
+ * - `npm run test:long -- heap`: 25 mixes of different kinds of state that each fill a node's 256 MiB, after which the
+ *   node is killed
+ * - `npm run test:long -- crashes`: 50 kills under load, a full disk and a failing disk
+ * - `npm run test:long -- attacks`: Floods, slow clients and malformed input
+ * - `npm run test:long -- connectors`: Every connector against its real server, during kills and outages
+ * - `npm run test:long -- mirrors`: Failback between two clusters, and a move from Apache Kafka
+ * - `npm run test:long -- remote`: Remote storage on SeaweedFS and Hadoop
+ * - `npm run test:long -- shards`: The real-node tests of the protocols, jobs and the cluster, with four shards on each
+ *   node
+ * - `npm run test:long -- share`: Java share consumers, while each node is killed
+ * - `npm run test:long -- rocketmq`: RocketMQ's Java and Go clients, while each node is killed. Needs Go, `unshare` and
+ *   `ip`.
+ * - `npm run test:long -- soak --minutes 60`: A mixed load, during which memory and descriptors must stay flat
+ * - `npm run test:long -- soak --names --nodes 3 --minutes 40`: Things of every kind come and go under new names, and
+ *   must leave nothing behind. Add a new kind to `test/support/aging/kinds.ts`, which a quick test shares.
+ */
 
 export interface Step {
   /** Node's arguments, relative to the project's root. */

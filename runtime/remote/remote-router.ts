@@ -3,6 +3,17 @@
  *
  * The links of either node's shard 0, and those between equal shard numbers, are **standing**: they always carry
  * heartbeats. So every shard notices a lost node, and shard 0 notices a hung shard. The others rest unless they are used.
+ *
+ * A handshake carries the sender's node id, name and cluster id, and a random number that identifies the sender's
+ * process. It also says whether the sender knows the receiver as a member of its cluster.
+ *
+ * The receiver refuses a peer in the following cases, and tells the peer the reason:
+ *
+ * - Its cluster token or its cluster id differs from the receiver's.
+ * - It has an empty data folder, and its id is registered under another name, or another process with its name is
+ *   connected.
+ * - It has data and a name that is not registered, and another node with its id is connected. Otherwise the node has
+ *   moved to a new address, and the controller registers the new name.
  */
 import type { NodeId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';

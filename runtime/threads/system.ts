@@ -1,6 +1,14 @@
 /**
  * Supervises the shards from the main thread: starts them, replaces any that die, and shuts them down in phases. It
  * owns the shared memory but handles no actor messages.
+ *
+ * When a shard's thread exits or hangs, the node recovers in these steps (see also runtime/kernel/shard.ts):
+ *
+ * 1. Each other shard reads the dead shard's last messages, and discards its own unsent replies to that shard. It then
+ *    sends `down` to the watchers of the dead shard's actors.
+ * 2. Actors may still hold references to the dead shard's arena, from messages that they received earlier. An actor
+ *    that keeps such a reference for too long is crashed, which releases it.
+ * 3. Now that nothing refers to the dead shard's rings and arena, the main thread resets them and starts a new thread.
  */
 
 import { setTimeout } from 'node:timers/promises';

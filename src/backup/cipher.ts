@@ -1,4 +1,18 @@
-/** Names and encrypts the objects of a target. See docs/contributing/backups.md. */
+/**
+ * Names and encrypts the objects of a target. See docs/contributing/backups.md.
+ *
+ * If the operator supplies an encryption key, scrypt and HMAC-SHA-256 derive two keys from it: one for the objects'
+ * names and one for their contents. The `HASH` in an object's name is then the HMAC of the object's content, so equal
+ * contents still get equal names and can be shared.
+ *
+ * An encrypted object consists of the AES-256-GCM ciphertext and tag. Each object has a key of its own, which is
+ * derived from the key for contents and from `HASH`. Since no key encrypts two different contents, the nonce is always
+ * zero and is not stored.
+ *
+ * The manifest is encrypted in the same way, but its name has no `HASH`. It is therefore stored as JSON, in which
+ * `hash` is the HMAC of the plain manifest, and `encrypted` is the ciphertext and tag in Base64. The field `keyId` is a
+ * fingerprint of the operator's key, by which a command tells a wrong key from a damaged backup.
+ */
 import { createCipheriv, createDecipheriv, createHash, createHmac, scryptSync } from 'node:crypto';
 
 export const KEY_CHARS_MIN = 32;

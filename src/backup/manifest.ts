@@ -45,17 +45,20 @@ export interface BackedUpLog extends LogId {
 export interface Manifest {
   readonly format: number;
   readonly id: string;
-  /** Unix ms. */
+  /** The time of the cut, in Unix ms. */
   readonly createdAt: number;
+  /** The id of the source cluster. */
   readonly cluster: string;
   /** The backup from which the cluster was restored. */
   readonly restoredFrom?: string;
   readonly featureLevel: number;
+  /** The number of topics. */
   readonly topics: number;
   /** The names of the topics that `--exclude` left out. */
   readonly excluded?: readonly string[];
   /** The catalog records, as a JSON array. */
   readonly metadata: ObjectRef;
+  /** One for each log that has had records. An internal partition has the `topic` 0. */
   readonly logs: readonly BackedUpLog[];
 }
 

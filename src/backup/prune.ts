@@ -1,6 +1,15 @@
 /**
  * Removes old backups, and then the objects that no backup needs. It takes no lock: a backup announces itself before it
  * reads the lists of condemned objects, and a prune stores its list before it looks for backups, so one sees the other.
+ *
+ * A backup that was killed leaves its start marker behind, which would block pruning for ever. A prune therefore
+ * abandons an unfinished backup if a later backup is complete, or if the operator passes `--unfinished`. The prune
+ * deletes the start marker, and then checks whether the backup has finished after all, by looking for its manifest. An
+ * abandoned backup may in fact still be running, so every backup checks its own start marker after it has stored its
+ * manifest. If the marker is gone, a prune may have deleted the backup's objects, and the backup fails.
+ *
+ * A prune that was killed leaves its list of condemned objects behind. A later prune removes that list once it is 24
+ * hours old. This is safe because every prune stops deleting after 12 hours.
  */
 
 import { nameOf, objectsOf, sizeOf } from './manifest.ts';

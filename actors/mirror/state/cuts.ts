@@ -1,4 +1,18 @@
-/** Decides which cuts a mirror keeps, and from which of them a promotion takes the state of each topic. */
+/**
+ * Decides which cuts a mirror keeps, and from which of them a promotion takes the state of each topic.
+ *
+ * - The copied state may say that a message has moved to another topic, while that topic's copy does not have the
+ *   record yet. For each topic that is behind, the mirror keeps the latest cut that the topic has reached, and the next
+ *   one. It keeps at most eight cuts.
+ * - One topic that lags would then hold back the state of all others. A promotion therefore runs in stages, one for
+ *   each cut that it needs, oldest first (`stages.ts`). While a topic is behind, all queues and sessions go to an
+ *   earlier stage, because their workers may have written to it. Such a stage still takes the delayed messages from the
+ *   latest cut that their topic has reached.
+ * - An earlier cut keeps the hidden topic from being trimmed, so after five minutes, later cuts go to a new hidden
+ *   topic. A hidden topic is deleted once no cut needs it.
+ * - After a rewind, the saved state describes records that the source no longer has. The new state goes to a new hidden
+ *   topic. Until it is complete, a promotion uses the old one, without its references beyond the ends at the rewind.
+ */
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { SavedCut } from '../../../src/model/mirror/state.ts';
 

@@ -2,6 +2,12 @@
  * Runs log compaction as planned by src/core/log/compaction/plan.ts. Builds a map of each key's latest offset from the dirty
  * range, then rewrites groups of segments without the superseded records. A pool thread processes one piece at a time,
  * so memory holds only that piece, its output and the map. A failed run is retried later.
+ *
+ * Compaction leaves gaps between offsets, which recovery must not mistake for damage. The index entries of a rewritten
+ * segment therefore carry a flag that allows such gaps.
+ *
+ * Compaction keeps at least the header of the last batch of each segment, and of the last batch of each producer.
+ * Recovery needs these headers to rebuild the bounds of the segments and the producers' sequence numbers.
  */
 import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';

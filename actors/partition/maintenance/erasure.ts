@@ -7,6 +7,10 @@
  * not routed yet, and after a log without fsync has lost records, all offsets until it has checked where the previous
  * epoch ended. It reads a spilled page with offsets that are not consecutive to find the needed ones. Each round also
  * looks for leftover files that could not be deleted.
+ *
+ * The interval between rounds is a sixth of `eraseWithinMs` or, without that setting, a sixth of the age at which
+ * finished records are erased by default. The interval is at least 10 s and at most an hour. Some copies of a record
+ * take five rounds to leave the disk, which leaves a sixth of the time for the work itself.
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { Filtered } from '../../../src/core/log/compaction/cleaner.ts';

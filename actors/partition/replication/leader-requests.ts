@@ -4,6 +4,11 @@
  * A queue coordinator's lookup of the end offset carries the epoch that the replica on the coordinator's own node has just
  * reported. If that is the leader's epoch, and these two replicas are a majority, the leader needs no further
  * confirmation.
+ *
+ * When a batch of an idempotent producer fails with a retriable error, the batches that the producer has already sent
+ * behind it are out of sequence. The broker gives them the same error, and not a sequence error. librdkafka would react
+ * to a sequence error by sending its unacknowledged batches again under a new producer epoch, which could store them
+ * twice.
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import { REPLICAS_FULL, servesConsumers } from '../../../src/core/log/free-space.ts';

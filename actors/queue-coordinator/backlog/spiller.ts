@@ -5,6 +5,18 @@
  * Neither the head of a queue that has consumers nor a piece that a request is reading is spilled, because it would be
  * loaded again at once. While the memory for indexes is full, a coordinator that has more than its share of it pauses
  * whatever adds entries: routing, loading pages and filling shelves.
+ *
+ * - Many messages depend on a page, so a damaged one is repaired from the other replicas. If the relocation log is not
+ *   replicated, each page is written twice.
+ * - Retention needs to know which records a spilled index refers to, so a page's summary has the range of offsets that
+ *   it needs in each log, including the offsets of the pages inside it. To relocate records, the coordinator loads the
+ *   page.
+ * - If a log without fsync loses records and uses their offsets again, a page would refer to the wrong records. The
+ *   ranges in the summaries are therefore narrowed at once. When the page is loaded, the entries outside its ranges are
+ *   dropped.
+ * - If spilling fails, for example on a full disk, routing pauses once the memory for indexes is full. Requests then no
+ *   longer wait for routing, and act on the messages that have been routed, so that clients can still consume, purge
+ *   and delete queues.
  */
 
 import { deferredKindOf } from '../../../src/core/delivery/deferred.ts';

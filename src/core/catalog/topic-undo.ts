@@ -2,6 +2,12 @@
  * The catalog's steps in the undo of a topic's deletion. If another topic has taken the name, its records are appended
  * to the kept one, first while it takes writes and then while it is frozen. It stays whole until one decision gives the
  * name back, so an undo that is interrupted, or whose entry is given up, loses nothing of it.
+ *
+ * The catalog first records where the copy begins in each partition. The records are then appended in a fixed order,
+ * each batch only at an expected offset, so a repeated or concurrent undo finds its place from the logs' ends. For the
+ * last round the newer topic is frozen, and refuses appends with a retryable fault. One change of the metadata then
+ * deletes it and gives the kept topic the name. That change is refused unless the same freeze still holds, and a freeze
+ * that nobody finishes ends after 10 s.
  */
 import type { Allowance } from '../../model/access.ts';
 import { eraseWithinMsOf } from '../../model/erasure.ts';

@@ -4,6 +4,12 @@
  *
  * The shelves for due times form a hierarchical timing wheel. A message goes to a coarse shelf if its time is far away.
  * When the period of a shelf begins, its messages go to finer ones, and finally back to the queue.
+ *
+ * - `w/TIME` holds delayed jobs, and `b/TIME` messages that wait for a retry. `TIME` is the start of the shelf's
+ *   period.
+ * - `f/POSITION` holds the job that waits behind the running job at that position.
+ * - `nLANE/NAME` holds jobs that wait for a worker that handles their name. `LANE` stands for their priority, and
+ *   `NAME` is a digest of the name. A shelf without `NAME` holds messages whose wait has ended.
  */
 import type { IndexEntry, Past } from './index/entry.ts';
 

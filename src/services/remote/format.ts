@@ -1,4 +1,15 @@
-/** The formats of data and index objects. See docs/contributing/remote-objects.md. */
+/**
+ * The formats of data and index objects. See docs/contributing/remote-objects.md.
+ *
+ * So that a search need not download it, an archive's data object ends with one more frame, which has the distinct
+ * CRC-32C hashes of its records' terms, preceded by the number of those hashes. A record's terms are what a search can
+ * match: its key, its message id and each word in its `keys` header.
+ *
+ * A search skips an object whose frame lacks the wanted hash, but only if the index marks the object with
+ * `hasAllTerms`. The frame of an object without that mark covers only the records' keys, so it could hide a match. An
+ * object with more than 500,000 hashes, or with a batch that cannot be decoded, has no such frame, and is never skipped
+ * in this way.
+ */
 import { crc32c } from '@node-rs/crc32';
 import { PartitionStream } from '../../client/fetch/partition-stream.ts';
 import type { Message } from '../../client/message.ts';

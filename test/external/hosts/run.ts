@@ -2,6 +2,9 @@
  * `npm run test:hosts`: a cluster on separate hosts under random faults. Needs Linux and root.
  *
  * `--shards 3 4 2` gives the nodes different numbers of shards, and `--transport nats` connects them through nats-server.
+ *
+ * The test also runs Kafka consumers that deliberately stay a second behind the producer, to show that a failover does
+ * not make them skip buffered records. The Java ones need `javac` and `mvn`.
  */
 import { randomInt } from 'node:crypto';
 import { resolve } from 'node:path';

@@ -1,4 +1,22 @@
-/** Runs seeds of the operator's test: `npm run test:operator -- --seeds N --from S`. See docs/contributing/testing.md. */
+/**
+ * Runs seeds of the operator's test: `npm run test:operator -- --seeds N --from S`. See docs/contributing/testing.md.
+ *
+ * A ledger records every acknowledgement and every delivery, and each step tells it which messages the manual allows
+ * that step to drop or repeat. A refusal or a dry run allows nothing, and the numbers that a dry run reports must agree
+ * with the ledger.
+ *
+ * Some steps make a mistake and undo it, with a crash, a restart or a full disk in between. They are allowed no loss,
+ * unless the entry was given up or forgotten.
+ *
+ * At the end, the test resumes everything and waits for the consumers. It fails if a message is missing or repeated
+ * beyond those allowances, or if a consumer's status is not true. It then runs the seed again with fewer steps, and
+ * prints the shortest sequence that still fails, as commands. A seed fixes the steps but not their timing, so a failure
+ * may need several runs.
+ *
+ * With `--cluster`, the test uses three nodes with accounts. With `--standby`, a second site mirrors the first, and
+ * some steps lose or switch sites. The ledger then allows the loss and the repetition of what came after the times in
+ * the mirror's status. It never allows a consumer to skip a message that the promoted site has.
+ */
 import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
 import { favour, plan, planWithStandby, type Step } from '../../support/operator/plan.ts';

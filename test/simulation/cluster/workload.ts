@@ -1,4 +1,13 @@
-/** Runs one seed of a workload on three nodes or a standalone one: set-up, a calm start, faults, recovery and checks. */
+/**
+ * Runs one seed of a workload on three nodes or a standalone one: set-up, a calm start, faults, recovery and checks.
+ *
+ * This driver adds faults of its own: it resets connections, and crashes actors at random and just before they write
+ * chosen records to a state log. At the end, the driver stops the actors, and checks that they have released the memory
+ * that they charged to the heap account.
+ *
+ * Every third seed of a workload runs on a standalone node instead of a cluster, except in `partitions` and
+ * `rolling-restart`. A standalone node has the only copy of its data, so the simulation does not damage its files.
+ */
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';

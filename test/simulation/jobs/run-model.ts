@@ -1,4 +1,10 @@
-/** Usage: `npm run simulate:jobs -- [--from SEED] [--seeds COUNT]`. */
+/**
+ * Usage: `npm run simulate:jobs -- [--from SEED] [--seeds COUNT]`.
+ *
+ * The simulation mixes all calls of the jobs API with killed and replaced workers, faults of nodes, and jobs that
+ * arrive as records of other protocols. It checks that each job ends in exactly one state, that the ids of unfinished
+ * jobs are unique except during a `replace`, and that no job fails before it has used all its attempts.
+ */
 
 import { parseArgs } from 'node:util';
 import { showHelp } from '../usage.ts';

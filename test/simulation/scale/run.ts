@@ -4,6 +4,9 @@
  *
  * To try eight shards, pass `--shards 8 --partitions 10000`, which needs 2 GiB. With 100,000 partitions, such a run
  * exceeds 7 GiB, because the simulation keeps the metadata of all 240 shards in one heap.
+ *
+ * The run fails if an actor uses more than 500 ms of CPU time at a stretch, because a real shard would send no
+ * heartbeat meanwhile.
  */
 
 import { parseArgs } from 'node:util';

@@ -3,6 +3,12 @@
  *
  * By default, the clients together send 60 messages of 1 KiB per second. Node 1's `memory` is 384 MiB with one shard, and
  * each further shard of `--shards` adds 256 MiB.
+ *
+ * Growth is judged only in runs of 10 minutes or more. `test/support/cross-protocol/memory.ts` compares the medians of
+ * the heap after garbage collection, and has the bounds.
+ *
+ * On two cores, use `--shards 3` only with `--rate 10`, and run nothing else. Otherwise the clients take too long to
+ * recover from a fault, and the run fails.
  */
 import { randomInt } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';

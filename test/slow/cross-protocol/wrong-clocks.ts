@@ -1,4 +1,9 @@
-/** `npm run chaos:clocks`: five protocols and jobs go on while each node in turn runs under `faketime`, a day ahead and a day behind. */
+/**
+ * `npm run chaos:clocks`: five protocols and jobs go on while each node in turn runs under `faketime`, a day ahead and a day behind.
+ *
+ * The run checks the messages and the clients' recovery. It also fails if an AMQP message or an MQTT session expires
+ * early, or if a job runs early or twice.
+ */
 import { execFileSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as connectAmqp } from 'amqplib';

@@ -123,7 +123,9 @@ test('user pages name no release, except in the file name and image tag of the c
       .filter(({ page }) => isUserPage(page))
       .filter(({ found }) => releases.includes(found.replace(/^callboard./, '')) && !allowed.includes(found)),
     [],
-    'notes on earlier releases belong in CHANGELOG.md', ); });
+    'notes on earlier releases belong in CHANGELOG.md',
+  );
+});
 
 test('no guide has more than 2,000 words', (t) => {
   const guides = pages.filter((page) => page.startsWith('docs/guides/'));

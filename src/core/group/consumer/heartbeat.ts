@@ -1,6 +1,11 @@
 /**
  * Handles KIP-848 heartbeats. Handlers are generators: the caller applies each yielded record before resuming, so each
  * decision sees the previous one. If the log is not writable, the caller stops at the first record and nothing changes.
+ *
+ * - If a heartbeat has the member's previous epoch, the response with the new epoch may have been lost. The coordinator
+ *   accepts the heartbeat if the member owns only partitions that are assigned to it.
+ * - A heartbeat that would release partitions may be a delayed one if it arrives on an older connection than the member
+ *   last used, so the coordinator responds with `OVERLOADED`. A live client retries it.
  */
 import type { Principal } from '../../../model/access.ts';
 import { type Fault, fault } from '../../../model/faults.ts';

@@ -5,6 +5,10 @@
  * only when all groups are durable. If a full disk refuses a dense group in the middle of a block, the journal continues
  * in a new file. If a write fails while an fsync is running, or the reverse, the journal waits for both to end before it
  * abandons the file.
+ *
+ * A torn write to a shared block could destroy records that are already durable, so the first group after an fsync
+ * begins a new block. The kernel writes cached pages in any order, so a crash can leave gaps. Recovery stops at the
+ * first gap after the last group that is known to be durable.
  */
 import { assert } from '../../../model/assert.ts';
 import { isControl, readMarker } from '../../../model/control.ts';

@@ -3,6 +3,14 @@
  * would cover the aborted records too.
  *
  * If only the index entry is corrupt, the marker itself is read.
+ *
+ * Only a few different markers could end a given transaction, so recovery finds the right one by comparing their
+ * checksums with the one in the index entry.
+ *
+ * Two further rules keep a marker's loss from going unnoticed. If a write group is lost together with both copies of
+ * its index entries, a standalone node treats the transactions that may have had a marker in it as unresolved. The
+ * journal also adds an empty group after an abort marker, because the loss of its very last write would look like a
+ * torn tail.
  */
 import {
   BATCH_HEADER_BYTES,

@@ -2,6 +2,10 @@
  * Users and apps with random rights act through every protocol and the admin API, and lose rights in between. No user may
  * receive a record that it may not read, and no topic may hold one that was written there without the right.
  * `RIGHTS_SEEDS=7` or `1-1000` chooses the seeds. A seed fixes the operations, but not their timing on the real node.
+ *
+ * In each run, users with random rights set up queues, bindings, wills and delayed messages through every protocol, and
+ * then lose rights while messages keep flowing. A checker that shares no code with the broker must then find, for every
+ * record, the rights that allowed it. `RIGHTS_SEEDS=7` repeats the steps of seed 7, but not their timing.
  */
 
 import test from 'ava';
