@@ -9,7 +9,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not respond."
-          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/cluster.html#operating"
+          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/troubleshooting.html#a-node-is-down"
       - alert: CallboardNoController
         expr: sum by (job) (callboard_cluster_controller) == 0 and sum by (job) (callboard_cluster_nodes_unreachable) > 0
         for: 1m
@@ -43,7 +43,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions are under-replicated."
-          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/cluster.html#operating"
+          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/troubleshooting.html#a-node-is-down"
       - alert: CallboardDiskAlmostFull
         expr: callboard_disk_used_ratio > 0.9
         for: 1m

@@ -188,7 +188,7 @@ export const MEASURES = {
   },
   underReplicatedPartitions: {
     unit: 'under-replicated partitions',
-    manual: 'docs/guides/cluster.md#operating',
+    manual: 'docs/guides/troubleshooting.md#a-node-is-down',
     read: ({ cluster }) => ofCluster(replicationOf(cluster).underReplicated),
   },
   unavailablePartitions: {
@@ -198,7 +198,7 @@ export const MEASURES = {
   },
   nodesDown: {
     unit: 'nodes down',
-    manual: 'docs/guides/cluster.md#operating',
+    manual: 'docs/guides/troubleshooting.md#a-node-is-down',
     read: ({ cluster }) => ofCluster(cluster.nodes.filter(({ alive }) => !alive).length),
   },
   nodeImpairments: {
