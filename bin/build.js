@@ -35,6 +35,9 @@ const tsc = (project) => execFileSync(process.execPath, [compiler, '-p', join(ro
 rmSync(dist, { recursive: true, force: true });
 tsc('tsconfig.build.json');
 cpSync(join(root, 'src', 'portal', 'dist'), join(dist, 'src', 'portal', 'dist'), { recursive: true });
+execFileSync(process.execPath, [join(__dirname, 'tools', 'manual', 'run.js'), join(dist, 'manual')], {
+  stdio: 'inherit',
+});
 cpSync(
   join(root, 'src', 'services', 'admin', 'responses.json'),
   join(dist, 'src', 'services', 'admin', 'responses.json'),

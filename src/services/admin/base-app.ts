@@ -10,6 +10,9 @@ import { checkSameOrigin } from './same-origin.ts';
 
 const BODY_BYTES_MAX = 2 * MIB;
 
+/** Other sites may link to the portal and the manual. */
+const PAGE_ROUTES = ['/', '/docs', '/docs/*'];
+
 const HEADERS = {
   'cache-control': 'no-store',
   'content-security-policy':
@@ -26,7 +29,7 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
   });
   app.addHook('onRequest', async (request, reply) => {
     reply.headers(HEADERS);
-    checkSameOrigin(request.headers, request.routeOptions.url === '/', settings);
+    checkSameOrigin(request.headers, PAGE_ROUTES.includes(request.routeOptions.url ?? ''), settings);
     // The APIs of RabbitMQ and of the schema registry ignore unknown parameters, and would carry out the request.
     const dryRun = Object.keys(request.query as object).find((name) => /^dry[-_]?run$/i.test(name));
     if (dryRun && request.method !== 'GET' && !request.url.startsWith('/api/v1/'))

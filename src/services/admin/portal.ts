@@ -6,12 +6,16 @@ import { ApiError, notFound } from './errors.ts';
 
 const FOLDER = join(import.meta.dirname, '..', '..', 'portal', 'dist');
 
-const TYPES: Readonly<Record<string, string>> = {
+export const TYPES = {
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',
   '.css': 'text/css; charset=utf-8',
   '.svg': 'image/svg+xml',
+  '.png': 'image/png',
 };
+
+export const acceptsGzip = ({ request }: FastifyReply): boolean =>
+  /\bgzip\b/.test(request.headers['accept-encoding'] ?? '');
 
 export function servePortal(app: FastifyInstance): void {
   app.get('/', (_request, reply) =>
@@ -28,12 +32,15 @@ export function servePortal(app: FastifyInstance): void {
 }
 
 async function sendFile(reply: FastifyReply, file: string, ifMissing: ApiError): Promise<FastifyReply> {
-  const gzip = /\bgzip\b/.test(reply.request.headers['accept-encoding'] ?? '');
+  const gzip = acceptsGzip(reply);
   const bytes = await readFile(join(FOLDER, gzip ? `${file}.gz` : file)).catch((error: NodeJS.ErrnoException) => {
     throw error.code === 'ENOENT' ? ifMissing : error;
   });
   if (gzip) reply.header('content-encoding', 'gzip');
   // The name of an asset contains a hash of its content.
   if (file !== 'index.html') reply.header('cache-control', 'max-age=31536000, immutable');
-  return reply.header('vary', 'accept-encoding').header('content-type', TYPES[extname(file)]).send(bytes);
+  return reply
+    .header('vary', 'accept-encoding')
+    .header('content-type', TYPES[extname(file) as keyof typeof TYPES])
+    .send(bytes);
 }

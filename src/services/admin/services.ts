@@ -3,7 +3,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { AdminHost } from './broker.ts';
 import { Lazy } from './lazy.ts';
 
-const APP_PATHS = /^\/(api|assets|registry)(\/|\?|$)|^\/(\?|$)/;
+const APP_PATHS = /^\/(api|assets|docs|registry)(\/|\?|$)|^\/(\?|$)/;
 
 /** The pause between measurements of the apps, which each of their partitions extends by a millisecond. */
 const APP_LIMITS_MS = 1_000;
@@ -17,7 +17,9 @@ export class AdminServices {
   #timer: NodeJS.Timeout | undefined;
   #appsTimer: NodeJS.Timeout | undefined;
   readonly #core = new Lazy(async () => (await import('./core.ts')).createCore(this.#host, this.#stopping.signal));
-  readonly #app = new Lazy(async () => (await import('./app.ts')).createApp(await this.#core.get()));
+  readonly #app = new Lazy(async () =>
+    (await import('./app.ts')).createApp(await this.#core.get(), this.#stopping.signal),
+  );
 
   constructor(host: AdminHost) {
     this.#host = host;

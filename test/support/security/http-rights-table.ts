@@ -286,5 +286,5 @@ export const HTTP_ROWS = new Map([
   ...under('/registry', REGISTRY_DELETIONS),
 ]);
 
-/** The portal's static files, which include the login page. */
-export const STATIC_ROUTES = ['GET /', 'GET /assets/:file'];
+/** The portal's static files, which include the login page, and the manual. */
+export const STATIC_ROUTES = ['GET /', 'GET /assets/:file', 'GET /docs', 'GET /docs/*'];

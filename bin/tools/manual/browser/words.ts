@@ -1,0 +1,79 @@
+/** Turns text into the terms that the search compares. */
+import { stemmer } from 'stemmer';
+
+/** A word, or an identifier such as `retentionMs`, `admin.port` or `TOPIC_DENIED`. */
+export const WORD = /[\p{L}\p{N}]+(?:['’._-][\p{L}\p{N}]+)*/gu;
+
+const STOP_WORDS = new Set(
+  `a about am an and any are as at be been being but by can could did do does doing for from get gets getting got had has
+  have how i if in into is it its me my need of on or our please should so some someone something than that the their
+  them then there these they this those to us want was way we were what when where which while who why will with would
+  you your callboard`.split(/\s+/),
+);
+
+/** Words that readers use for the same thing. A match through this list counts less than one of the word itself. */
+const SYNONYMS = [
+  'delete remove drop erase',
+  'change alter modify update',
+  'create add declare',
+  'send publish produce',
+  'read consume receive subscribe',
+  'reset rewind replay seek reprocess',
+  'lag behind backlog',
+  'duplicate twice deduplication idempotent',
+  'lost missing disappear gone forgot',
+  'delay later postpone schedule',
+  'cron repeat recurring schedule periodic',
+  'setting configuration config option',
+  'login authentication auth',
+  'right permission acl authorization',
+  'user account',
+  'tls ssl https',
+  'docker container',
+  'kubernetes k8s',
+  'postgresql postgres',
+  'portal ui dashboard console',
+  'node broker server',
+  'stop shutdown',
+  'undo recover restore',
+  'mistake accident accidentally',
+  'upgrade update',
+  'downgrade rollback',
+  'migrate move switch',
+  'limit maximum max',
+  'large big size',
+  'increase raise grow more',
+  'memory ram',
+  'cpu core',
+  'slow latency',
+  'monitor metrics',
+  'dlq dead',
+  'sso oidc',
+  'ttl expire',
+  'retention keep kept',
+].map((line) => line.split(' ').map(stemmer));
+
+export const synonymsOf = (term: string): string[] =>
+  SYNONYMS.flatMap((group) => (group.includes(term) ? group.filter((other) => other !== term) : []));
+
+const known = new Map<string, readonly string[]>();
+
+/**
+ * Returns nothing for a stop word. An identifier gives its whole name without separators, so that `retention.ms` equals
+ * `retentionMs`, followed by its parts.
+ */
+export function termsOfWord(word: string): readonly string[] {
+  let terms = known.get(word);
+  if (terms === undefined) {
+    const plain = word.replace(/^(can['’]t|cannot|\w+n['’]t)$/i, 'not').replace(/['’].*/, '');
+    const names = plain.split('.');
+    // A name that begins with a capital, such as RabbitMQ, stays whole.
+    const parts = names.flatMap((name) => name.split(/^[a-z]/.test(name) ? /[_-]|(?<=[a-z])(?=[A-Z])/ : /[_-]/));
+    const forms = [plain, ...names, ...parts].map((form) => form.replace(/[._-]/g, '').toLowerCase());
+    terms = [...new Set(forms.filter((form) => !STOP_WORDS.has(form)).map(stemmer))];
+    known.set(word, terms);
+  }
+  return terms;
+}
+
+export const termsOf = (text: string): string[] => (text.match(WORD) ?? []).flatMap(termsOfWord);

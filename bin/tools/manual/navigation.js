@@ -1,0 +1,51 @@
+/** Derives the site's navigation from the index, docs/README.md. */
+import { posix } from 'node:path';
+import { linksIn, targetOf, urlOf } from './paths.js';
+
+const INDEX = 'docs/README.md';
+
+export const titleOf = (markdown) => /^# (.*)/m.exec(markdown)?.[1].replaceAll('`', '').trim();
+
+/** Returns a group for each section of the index. A page is listed in the first section that links to the whole page. */
+export function navigationOf(read) {
+  const listed = new Set([INDEX]);
+  const pagesIn = (page, markdown) =>
+    linksIn(markdown)
+      .filter((link) => link.endsWith('.md'))
+      .flatMap((link) => targetOf(page, link) ?? []);
+  /** A folder with an index of its own, such as the API reference, brings its pages along. */
+  const withSubpages = (path) =>
+    path.endsWith('/README.md')
+      ? [path, ...pagesIn(path, read(path)).filter((one) => posix.dirname(one) === posix.dirname(path))]
+      : [path];
+
+  return read(INDEX)
+    .split(/^## /m)
+    .slice(1)
+    .map((section) => {
+      const paths = [...new Set(pagesIn(INDEX, section).flatMap(withSubpages))].filter((path) => !listed.has(path));
+      for (const path of paths) listed.add(path);
+      const pages = paths.map((path) => ({ url: urlOf(path), title: titleOf(read(path)) ?? path }));
+      const isReference = ({ url }) => url.startsWith('reference/');
+      const parts = [
+        { title: 'Guides', pages: pages.filter((page) => !isReference(page)) },
+        { title: 'Reference', pages: pages.filter(isReference) },
+      ].filter((part) => part.pages.length > 0);
+      return { title: section.split('\n', 1)[0].trim(), urls: pages.map(({ url }) => url), parts };
+    });
+}
+
+/** Returns the words with which the index describes a page or one of its sections, by URL. The search indexes them. */
+export function descriptionsOf(read) {
+  const descriptions = new Map();
+  for (const line of read(INDEX).split('\n')) {
+    const task = /^\| ([^|]*)\||^- \[.*?\): (.*)/.exec(line)?.slice(1).join('') ?? '';
+    for (const [, label, link, anchor = ''] of line.matchAll(/\[([^\]]*)\]\(([^)#]+)(#[^)]*)?\)/g)) {
+      const url = urlOf(targetOf(INDEX, link) ?? '') + anchor;
+      // A link within a task's text is described by its own label.
+      const words = task.includes(link) ? '' : task.replace(/\[[^\]]*\]\([^)]*\)/g, '');
+      descriptions.set(url, `${descriptions.get(url) ?? ''} ${label} ${words}`.trim());
+    }
+  }
+  return descriptions;
+}
