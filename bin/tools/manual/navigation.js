@@ -3,6 +3,7 @@ import { posix } from 'node:path';
 import { linksIn, targetOf, urlOf } from './paths.js';
 
 const INDEX = 'docs/README.md';
+const LINK = /\[([^\]]*)\]\((?![a-z]+:)([^)\s]+)\)/g;
 
 export const titleOf = (markdown) => /^# (.*)/m.exec(markdown)?.[1].replaceAll('`', '').trim();
 
@@ -35,17 +36,18 @@ export function navigationOf(read) {
     });
 }
 
-/** Returns the words with which the index describes a page or one of its sections, by URL. The search indexes them. */
-export function descriptionsOf(read) {
-  const descriptions = new Map();
-  for (const line of read(INDEX).split('\n')) {
-    const task = /^\| ([^|]*)\||^- \[.*?\): (.*)/.exec(line)?.slice(1).join('') ?? '';
-    for (const [, label, link, anchor = ''] of line.matchAll(/\[([^\]]*)\]\(([^)#]+)(#[^)]*)?\)/g)) {
-      const url = urlOf(targetOf(INDEX, link) ?? '') + anchor;
-      // A link within a task's text is described by its own label.
-      const words = task.includes(link) ? '' : task.replace(/\[[^\]]*\]\([^)]*\)/g, '');
-      descriptions.set(url, `${descriptions.get(url) ?? ''} ${label} ${words}`.trim());
+/** Returns the words with which the index and the links of `pages` describe a page or a section, by URL. The search reads them. */
+export function descriptionsOf(pages, read) {
+  const phrases = new Map();
+  for (const page of pages)
+    for (const line of read(page).split('\n')) {
+      const task = page === INDEX ? (/^\| ([^|]*)\||^- \[.*?\): (.*)/.exec(line)?.slice(1).join('') ?? '') : '';
+      for (const [, label, link] of line.matchAll(LINK)) {
+        const url = urlOf(targetOf(page, link) ?? page) + link.replace(/^[^#]*/, '');
+        // A link within a task's text is described by its own label alone.
+        const words = task.includes(link) ? '' : task.replace(LINK, '');
+        phrases.set(url, (phrases.get(url) ?? new Set()).add(label).add(words));
+      }
     }
-  }
-  return descriptions;
+  return new Map([...phrases].map(([url, all]) => [url, [...all].join(' ')]));
 }

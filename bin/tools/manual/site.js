@@ -67,7 +67,10 @@ export async function writeSite({ root, output, sources, version }) {
   const styles = [join(root, 'src/portal/styles/base.css'), here('browser/manual.css')];
   writeFileSync(join(assets, 'manual.css'), styles.map((path) => readFileSync(path, 'utf8')).join(''));
   const searched = manual.filter((path) => path !== 'docs/README.md');
-  const descriptions = descriptionsOf(read);
+  const descriptions = descriptionsOf(
+    manual.filter((path) => !/contributing|api\/|CHANGELOG/i.test(path)),
+    read,
+  );
   const sections = searched.flatMap((path) => searchableSections(urlOf(path), sectionsByPath.get(path), descriptions));
   // Unlike JSON, a script also loads in a page that was opened as a file.
   writeFileSync(join(assets, 'sections.js'), `globalThis.manualSections = ${JSON.stringify(sections)};\n`);

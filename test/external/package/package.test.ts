@@ -5,10 +5,11 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import anyTest, { type TestFn } from 'ava';
 import { brokenLinks } from '../../support/docs/links.ts';
+import { SITE } from '../../support/docs/site.ts';
 import { tooNewIn } from '../../support/engines.ts';
 import { LONG } from '../../support/long.ts';
 import { freePort } from '../../support/node.ts';
@@ -72,6 +73,8 @@ test.serial('the package contains the manual and the deployment files, and no li
     shipped.filter((path) => !existsSync(join(installed, path))),
     [],
   );
+  const filesOf = (site: string): string[] => readdirSync(site, { recursive: true, encoding: 'utf8' }).sort();
+  t.deepEqual(filesOf(join(installed, 'dist', 'manual')), filesOf(SITE));
   t.deepEqual(
     brokenLinks(
       installed,
@@ -81,7 +84,7 @@ test.serial('the package contains the manual and the deployment files, and no li
   );
 });
 
-test.serial('the broker, the CLI, the portal, zstd and the client work on every Node', async (t) => {
+test.serial('the broker, the CLI, the portal, the manual, zstd and the client work on every Node', async (t) => {
   const { folder, nodes } = t.context;
   const bin = join(folder, 'node_modules', 'callboard', 'bin', 'callboard.js');
   cpSync(join(root, 'test/support/package/hello.mjs'), join(folder, 'example.js'));
@@ -96,6 +99,7 @@ test.serial('the broker, the CLI, the portal, zstd and the client work on every 
       t.regex(stdout, new RegExp(`^stored in partition \\d at offset ${offset}\n\\d/${offset}: hello\n$`), version);
     }
     t.regex(await (await fetch(broker.adminUrl)).text(), /<title>Callboard/, version);
+    t.regex(await (await fetch(`${broker.adminUrl}/docs/guides/jobs.md`)).text(), /<h1 id="jobs">/, version);
     t.regex(await (await fetch(`${broker.adminUrl}/api/v1/topics/invoices/messages`)).text(), /"hello"/, version);
     t.regex(await (await fetch(`${broker.adminUrl}/api/v1/openapi.json`)).text(), /"NodeStatus"/, version);
     // A compacted topic makes the broker decompress each batch, in its thread pool.

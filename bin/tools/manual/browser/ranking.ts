@@ -1,8 +1,8 @@
 /**
- * Finds the sections that answer a query. MiniSearch scores each word of the query by BM25. A section need not have
- * every word, but it gains by the share that it has, and again if those words stand together in one passage.
+ * Finds the sections that answer a query, in two steps. First MiniSearch looks up each word. A section need not have
+ * every word, but it gains by the share that it has. Then the best sections are compared by their best passage.
  */
-import MiniSearch from 'minisearch';
+import MiniSearch, { type Query, type SearchOptions } from 'minisearch';
 import { synonymsOf, termsOf, termsOfWord, WORD } from './words.ts';
 
 export interface Section {
@@ -10,7 +10,7 @@ export interface Section {
   readonly url: string;
   /** From the page's title down to the section's own heading. */
   readonly headings: readonly string[];
-  /** What the manual's index says about it. */
+  /** What the manual's index and the links to the section call it. */
   readonly description?: string;
   /** Its paragraphs, table rows and blocks of code. */
   readonly passages: readonly string[];
@@ -23,6 +23,7 @@ export interface Result {
 
 /** What one word of the query has found. */
 interface Matches {
+  readonly word: string;
   /** By the section's position in the list. */
   readonly scores: ReadonlyMap<number, number>;
   /** The terms that stand for the word, and how much each counts, up to 1. */
@@ -31,15 +32,20 @@ interface Matches {
   readonly weight: number;
 }
 
-const FIELD_BOOSTS = { heading: 2, parents: 1, description: 1, text: 1 };
 /** Length counts less than by default, because the long sections are the tables of settings and errors. */
-const BM25 = { k: 1.2, b: 0.4, d: 0.3 };
+const BM25 = { k: 1.2, b: 0.55, d: 0.3 };
+/** What a word gains, beside a score of up to 1 for the text, by standing in a place that says what the section is about. */
+const FIELD_GAINS: Readonly<Record<string, number>> = { heading: 0.8, description: 0.7, defined: 0.5, parents: 0.45 };
 const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
   [/^(guides|start)\//, 1.15],
   [/^(contributing|CHANGELOG)/i, 0.35],
-  [/^reference\/api\//, 0.4],
+  [/^reference\/api\//, 0.45],
 ];
-const TERM_WEIGHTS = { synonym: 0.6, part: 0.3, prefix: 0.4, misspelt: 0.5 };
+/** A page on one of these subjects is rarely the answer to a query that does not name the subject. */
+const SPECIAL_SUBJECT =
+  /actor|amqp|bridge|bullmq|chaos|kafka|leaving|mirror|mosquitto|mqtt|native|outbox|plugin|postgres|rabbit|rocket|undo|mistake/;
+const UNNAMED_SUBJECT = 0.7;
+const TERM_WEIGHTS = { synonym: 0.7, part: 0.2, prefix: 0.4, misspelt: 0.5 };
 const CANDIDATES_MAX = 80;
 const RESULTS_MAX = 20;
 /** Each further result from a page is weakened by this factor, so that the first results offer a choice. */
@@ -48,20 +54,28 @@ const EXCERPT_CHARS = 220;
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
 const byScore = (a: { score: number }, b: { score: number }): number => b.score - a.score;
+/** The first cell of a table's row, which names a setting, a command, an error or a term. */
+const definedBy = (passage: string): string => /^(.{1,80}?) · /.exec(passage)?.[1] ?? '';
 
 export async function createSearch(sections: readonly Section[]): Promise<(query: string) => Result[]> {
   const index = new MiniSearch({
-    fields: Object.keys(FIELD_BOOSTS),
+    fields: ['text', ...Object.keys(FIELD_GAINS)],
     tokenize: termsOf,
     processTerm: (term) => term,
-    searchOptions: { boost: FIELD_BOOSTS, bm25: BM25, tokenize: (term) => [term] },
+    // The other fields only report that they match. BM25 would overrate a common word that is rare in headings.
+    searchOptions: {
+      boost: Object.fromEntries(Object.keys(FIELD_GAINS).map((field) => [field, Number.EPSILON])),
+      bm25: BM25,
+      tokenize: (term) => [term],
+    },
   });
-  const documents = sections.map(({ headings, description, passages }, id) => ({
+  const documents = sections.map(({ headings, description = '', passages }, id) => ({
     id,
     heading: headings.at(-1),
     parents: headings.slice(0, -1).join(' '),
-    description: description ?? '',
-    text: passages.join(' '),
+    description,
+    defined: passages.map(definedBy).join(' '),
+    text: [...headings, ...passages].join(' '),
   }));
   // In chunks, so that the reader can type meanwhile.
   await index.addAllAsync(documents, { chunkSize: 100 });
@@ -70,10 +84,13 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
     const [whole = '', ...parts] = termsOfWord(word);
     const scores = new Map<number, number>();
     const terms = new Map<string, number>();
-    function add(query: Parameters<typeof index.search>[0], weight: number, options = {}): number {
+    function add(query: Query, weight: number, options: SearchOptions = {}): number {
       const hits = index.search(query, options);
       for (const hit of hits) {
-        scores.set(hit.id, Math.max(scores.get(hit.id) ?? 0, (weight * hit.score) / hit.queryTerms.length));
+        const gains = Object.values(hit.match).flatMap((fields) => fields.map((field) => FIELD_GAINS[field] ?? 0));
+        // The largest gain counts in full, and the others by a third.
+        const score = hit.score / (hits[0]?.score ?? 1) + (2 * Math.max(...gains) + sum([...new Set(gains)])) / 3;
+        scores.set(hit.id, Math.max(scores.get(hit.id) ?? 0, weight * score));
         for (const term of hit.terms) terms.set(term, Math.max(terms.get(term) ?? 0, weight));
       }
       return hits.length;
@@ -85,7 +102,7 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
     if ((isLast || found === 0) && whole.length > 1)
       add(whole, found === 0 ? 1 : TERM_WEIGHTS.prefix, { prefix: true });
     if (scores.size === 0 && whole.length > 3) add(whole, TERM_WEIGHTS.misspelt, { fuzzy: 0.25, maxFuzzy: 2 });
-    return { scores, terms, weight: Math.log(1 + sections.length / (1 + (found + scores.size) / 2)) };
+    return { word, scores, terms, weight: Math.log(1 + sections.length / (10 + (found + scores.size) / 2)) };
   }
 
   return (query) => {
@@ -93,23 +110,22 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
     const matches = words.map((word) => match(word, query.endsWith(word))).filter(({ scores }) => scores.size > 0);
     const candidates = [...new Set(matches.flatMap(({ scores }) => [...scores.keys()]))].map((id) => {
       const section = sections[id] as Section;
-      const pageWeight = PAGE_WEIGHTS.find(([pages]) => pages.test(section.url))?.[1] ?? 1;
+      const score = shareOf(matches, ({ scores }) => scores.get(id) ?? 0);
       const share = shareOf(matches, ({ scores }) => Number(scores.has(id)));
-      return { section, score: sum(matches.map(({ scores }) => scores.get(id) ?? 0)) * share * pageWeight };
+      return { section, score: score * share * weightOf(pageOf(section), matches) };
     });
-    const shown = new Map<string, number>();
+    const factors = new Map<string, number>();
     return candidates
       .sort(byScore)
       .slice(0, CANDIDATES_MAX)
       .map(({ section, score }) => {
         const best = bestPassage(section, matches);
-        return { section, passage: best.passage, score: score * (0.5 + best.score) };
+        return { section, passage: best.passage, score: score * best.score };
       })
       .sort(byScore)
       .map((result) => {
-        const page = result.section.url.replace(/#.*/, '');
-        const factor = shown.get(page) ?? 1;
-        shown.set(page, factor * SAME_PAGE);
+        const factor = factors.get(pageOf(result.section)) ?? 1;
+        factors.set(pageOf(result.section), factor * SAME_PAGE);
         return { ...result, score: result.score * factor };
       })
       .sort(byScore)
@@ -118,25 +134,48 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
   };
 }
 
-/** Returns the share of the query that was found, given how well each word was found, from 0 to 1. */
-const shareOf = (matches: readonly Matches[], found: (word: Matches) => number): number =>
-  sum(matches.map((word) => word.weight * found(word))) / sum(matches.map(({ weight }) => weight));
+const pageOf = ({ url }: Section): string => url.replace(/#.*/, '');
 
-/** A passage is read under its headings. It scores for the words that it has, and for those that are neighbours as in the query. */
+function weightOf(page: string, matches: readonly Matches[]): number {
+  const subject = SPECIAL_SUBJECT.exec(page)?.[0].slice(0, 4);
+  const isNamed = !subject || matches.some(({ terms }) => [...terms.keys()].some((term) => term.startsWith(subject)));
+  return (PAGE_WEIGHTS.find(([pages]) => pages.test(page))?.[1] ?? 1) * (isNamed ? 1 : UNNAMED_SUBJECT);
+}
+
+/** Returns the mean of a value over the query's words, in which rare words weigh more. */
+const shareOf = (matches: readonly Matches[], value: (word: Matches) => number): number =>
+  sum(matches.map((word) => word.weight * value(word))) / sum(matches.map(({ weight }) => weight));
+
+/** A passage is read under its headings. It scores by the share of the query that it has, and by how closely it repeats the query. */
 function bestPassage({ headings, description = '', passages }: Section, matches: readonly Matches[]) {
   const above = termsOf(`${headings.join(' ')} ${description}`);
+  const shareIn = (terms: readonly string[]): number =>
+    shareOf(matches, (word) => Math.max(0, ...terms.map((term) => word.terms.get(term) ?? 0)));
+  /** How closely a heading or a row's name equals the query: neither has words that the other lacks. */
+  const likeness = (name: string): number => {
+    const words = (name.match(WORD) ?? []).map(termsOfWord).filter((terms) => terms.length > 0);
+    const asked = words.filter(([whole = '']) => matches.some(({ terms }) => terms.has(whole)));
+    return (shareIn(asked.flat()) * asked.length) / Math.max(1, words.length);
+  };
+  const ofHeading = likeness(headings.at(-1) ?? '');
   const scored = (passages.length > 0 ? passages : ['']).map((passage) => {
     const own = termsOf(passage);
     const terms = [...above, ...own];
-    const shareIn = (some: readonly string[]): number =>
-      shareOf(matches, (word) => Math.max(0, ...some.map((term) => word.terms.get(term) ?? 0)));
-    const pairs = matches
+    const neighbours = matches
       .slice(1)
       .filter((word, at) =>
         terms.some((term, place) => word.terms.has(term) && matches[at]?.terms.has(terms[place - 1] ?? '')),
       );
-    // The last summand only breaks ties, in favour of a passage that has the words itself.
-    const score = shareIn(terms) ** 2 + (0.7 * pairs.length) / Math.max(1, matches.length - 1) + 0.01 * shareIn(own);
+    // The words as they were typed count more than their stems and synonyms.
+    const text = `${headings.at(-1)} ${passage}`.toLowerCase();
+    const literal = shareOf(matches, ({ word }) => Number(text.includes(word.toLowerCase())));
+    const closeness =
+      (0.4 * neighbours.length) / Math.max(1, matches.length - 1) +
+      Math.max(0.5 * ofHeading ** 2, 0.8 * likeness(definedBy(passage)) ** 2) +
+      0.3 * literal +
+      0.01 * shareIn(own);
+    // A long table has most words somewhere, but not in one row.
+    const score = (0.3 + shareIn(terms) ** 2) * (1 + closeness);
     return { passage, score };
   });
   return scored.reduce((best, one) => (one.score > best.score ? one : best));

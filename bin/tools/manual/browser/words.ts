@@ -8,8 +8,12 @@ const STOP_WORDS = new Set(
   `a about am an and any are as at be been being but by can could did do does doing for from get gets getting got had has
   have how i if in into is it its me my need of on or our please should so some someone something than that the their
   them then there these they this those to us want was way we were what when where which while who why will with would
-  you your callboard`.split(/\s+/),
+  you your callboard happen happens possible see use using`.split(/\s+/),
 );
+
+/** The stemmer would take these names for other words. */
+const NAMES = new Set(['windows', 'nats', 'https']);
+const stemOf = (word: string): string => (NAMES.has(word) ? word : stemmer(word));
 
 /** Words that readers use for the same thing. A match through this list counts less than one of the word itself. */
 const SYNONYMS = [
@@ -42,7 +46,11 @@ const SYNONYMS = [
   'migrate move switch',
   'limit maximum max',
   'large big size',
-  'increase raise grow more',
+  'increase raise grow',
+  'downtime outage rolling',
+  'crash fail failure',
+  'broken damaged failed',
+  'list show',
   'memory ram',
   'cpu core',
   'slow latency',
@@ -51,7 +59,7 @@ const SYNONYMS = [
   'sso oidc',
   'ttl expire',
   'retention keep kept',
-].map((line) => line.split(' ').map(stemmer));
+].map((line) => line.split(' ').map(stemOf));
 
 export const synonymsOf = (term: string): string[] =>
   SYNONYMS.flatMap((group) => (group.includes(term) ? group.filter((other) => other !== term) : []));
@@ -70,7 +78,7 @@ export function termsOfWord(word: string): readonly string[] {
     // A name that begins with a capital, such as RabbitMQ, stays whole.
     const parts = names.flatMap((name) => name.split(/^[a-z]/.test(name) ? /[_-]|(?<=[a-z])(?=[A-Z])/ : /[_-]/));
     const forms = [plain, ...names, ...parts].map((form) => form.replace(/[._-]/g, '').toLowerCase());
-    terms = [...new Set(forms.filter((form) => !STOP_WORDS.has(form)).map(stemmer))];
+    terms = [...new Set(forms.filter((form) => !STOP_WORDS.has(form)).map(stemOf))];
     known.set(word, terms);
   }
   return terms;
