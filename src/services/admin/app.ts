@@ -9,7 +9,7 @@ import { openApiDocument } from './openapi.ts';
 import { servePortal } from './portal.ts';
 import { ROUTES } from './routes/index.ts';
 
-export async function createApp(core: Core, stopping: AbortSignal): Promise<FastifyInstance> {
+export async function createApp(core: Core): Promise<FastifyInstance> {
   const { version, logger } = core.broker.host;
   const app = baseApp(core, (thrown) => {
     const error = toApiError(thrown);
@@ -26,7 +26,7 @@ export async function createApp(core: Core, stopping: AbortSignal): Promise<Fast
   );
   servePortal(app);
   const logFailure = (reason: string): void => logger.warn({ reason }, 'failed to build the manual');
-  const manual = new Lazy(async () => new (await import('./manual.ts')).Manual(stopping, logFailure));
+  const manual = new Lazy(async () => new (await import('./manual.ts')).Manual(core.stopping, logFailure));
   for (const route of ['/docs', '/docs/*'])
     app.get<{ Params: { '*'?: string } }>(route, async ({ params }, reply) =>
       (await manual.get()).serve(params['*'] ?? '', reply),

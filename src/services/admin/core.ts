@@ -45,5 +45,5 @@ export function createCore(host: AdminHost, stopping: AbortSignal) {
     return (await scraping) ?? '';
   }
 
-  return { broker, sampler, logins, alerts: new Alerts(broker, sampler), scrape };
+  return { broker, sampler, logins, alerts: new Alerts(broker, sampler), scrape, stopping };
 }

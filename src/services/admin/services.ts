@@ -17,9 +17,7 @@ export class AdminServices {
   #timer: NodeJS.Timeout | undefined;
   #appsTimer: NodeJS.Timeout | undefined;
   readonly #core = new Lazy(async () => (await import('./core.ts')).createCore(this.#host, this.#stopping.signal));
-  readonly #app = new Lazy(async () =>
-    (await import('./app.ts')).createApp(await this.#core.get(), this.#stopping.signal),
-  );
+  readonly #app = new Lazy(async () => (await import('./app.ts')).createApp(await this.#core.get()));
 
   constructor(host: AdminHost) {
     this.#host = host;

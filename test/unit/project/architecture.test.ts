@@ -85,6 +85,7 @@ const importRules: readonly ImportRule[] = [
       'src/client/',
       'src/services/cron.ts',
       BROKER_NOW,
+      'runtime/processes/worker-process.ts',
       'src/model/',
       'src/services/rabbitmq/',
       'src/schemas/',
