@@ -36,9 +36,9 @@ export function navigationOf(read) {
     });
 }
 
-/** Returns the words with which the index and the links of `pages` describe a page or a section, by URL. The search reads them. */
+/** Returns, for each page and section, the text of every link to it in `pages`. In the index, a link also gets its row's task. */
 export function descriptionsOf(pages, read) {
-  const phrases = new Map();
+  const found = new Map();
   for (const page of pages)
     for (const line of read(page).split('\n')) {
       const task = page === INDEX ? (/^\| ([^|]*)\||^- \[.*?\): (.*)/.exec(line)?.slice(1).join('') ?? '') : '';
@@ -46,8 +46,8 @@ export function descriptionsOf(pages, read) {
         const url = urlOf(targetOf(page, link) ?? page) + link.replace(/^[^#]*/, '');
         // A link within a task's text is described by its own label alone.
         const words = task.includes(link) ? '' : task.replace(LINK, '');
-        phrases.set(url, (phrases.get(url) ?? new Set()).add(label).add(words));
+        found.set(url, [...(found.get(url) ?? []), `${label} ${words}`.trim()]);
       }
     }
-  return new Map([...phrases].map(([url, all]) => [url, [...all].join(' ')]));
+  return found;
 }

@@ -92,6 +92,13 @@ function searchableSections(page, sections, descriptions) {
     trail.length = level - 1;
     trail.push(heading);
     const url = level === 1 ? page : `${page}#${anchor}`;
-    return { url, headings: trail.filter(Boolean), description: descriptions.get(url), passages };
+    const labels = descriptions.get(url) ?? [];
+    return {
+      url,
+      headings: trail.filter(Boolean),
+      description: [...new Set(labels)].join(' '),
+      links: labels.length,
+      passages,
+    };
   });
 }

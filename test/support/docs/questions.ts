@@ -40,4 +40,8 @@ export const QUESTIONS: Readonly<Record<string, string>> = {
   'cannot connect from another machine': 'guides/operations guides/troubleshooting',
   'kubernets readiness probe': 'guides/operations guides/kubernetes reference/node',
   'increase the number of partitions': 'reference/topic-settings reference/cli',
+  'what is a shard': 'reference/glossary',
+  'port already in use': 'guides/troubleshooting',
+  'replace a broken disk': 'guides/cluster',
+  'roll back to the previous version': 'guides/upgrading',
 };

@@ -1,6 +1,6 @@
 /**
- * Finds the sections that answer a query, in two steps. First MiniSearch looks up each word. A section need not have
- * every word, but it gains by the share that it has. Then the best sections are compared by their best passage.
+ * Finds the sections that answer a query. MiniSearch looks up each word, and a section need not have them all. The best
+ * sections are then weighed by their page, and by their best passage.
  */
 import MiniSearch, { type Query, type SearchOptions } from 'minisearch';
 import { synonymsOf, termsOf, termsOfWord, WORD } from './words.ts';
@@ -11,7 +11,9 @@ export interface Section {
   /** From the page's title down to the section's own heading. */
   readonly headings: readonly string[];
   /** What the manual's index and the links to the section call it. */
-  readonly description?: string;
+  readonly description: string;
+  /** How many links of the user's pages lead to it. */
+  readonly links: number;
   /** Its paragraphs, table rows and blocks of code. */
   readonly passages: readonly string[];
 }
@@ -23,7 +25,6 @@ export interface Result {
 
 /** What one word of the query has found. */
 interface Matches {
-  readonly word: string;
   /** By the section's position in the list. */
   readonly scores: ReadonlyMap<number, number>;
   /** The terms that stand for the word, and how much each counts, up to 1. */
@@ -35,7 +36,7 @@ interface Matches {
 /** Length counts less than by default, because the long sections are the tables of settings and errors. */
 const BM25 = { k: 1.2, b: 0.55, d: 0.3 };
 /** What a word gains, beside a score of up to 1 for the text, by standing in a place that says what the section is about. */
-const FIELD_GAINS: Readonly<Record<string, number>> = { heading: 0.8, description: 0.7, defined: 0.5, parents: 0.45 };
+const FIELD_GAINS: Readonly<Record<string, number>> = { heading: 1.1, description: 1, defined: 0.7, parents: 0.6 };
 const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
   [/^(guides|start)\//, 1.15],
   [/^(contributing|CHANGELOG)/i, 0.35],
@@ -44,8 +45,12 @@ const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
 /** A page on one of these subjects is rarely the answer to a query that does not name the subject. */
 const SPECIAL_SUBJECT =
   /actor|amqp|bridge|bullmq|chaos|kafka|leaving|mirror|mosquitto|mqtt|native|outbox|plugin|postgres|rabbit|rocket|undo|mistake/;
-const UNNAMED_SUBJECT = 0.7;
-const TERM_WEIGHTS = { synonym: 0.7, part: 0.2, prefix: 0.4, misspelt: 0.5 };
+const UNNAMED_SUBJECT = 0.6;
+/** The page to which others link is usually the home of its subject. */
+const LINKS_GAIN = 0.2;
+/** A section gains by the three best scores in its page, because they show that the whole page is about the query. */
+const PAGE_GAIN = 0.25;
+const TERM_WEIGHTS = { synonym: 0.8, part: 0.2, prefix: 0.4, misspelt: 0.5 };
 const CANDIDATES_MAX = 80;
 const RESULTS_MAX = 20;
 /** Each further result from a page is weakened by this factor, so that the first results offer a choice. */
@@ -69,7 +74,7 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
       tokenize: (term) => [term],
     },
   });
-  const documents = sections.map(({ headings, description = '', passages }, id) => ({
+  const documents = sections.map(({ headings, description, passages }, id) => ({
     id,
     heading: headings.at(-1),
     parents: headings.slice(0, -1).join(' '),
@@ -79,6 +84,9 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
   }));
   // In chunks, so that the reader can type meanwhile.
   await index.addAllAsync(documents, { chunkSize: 100 });
+
+  const linksByPage = new Map<string, number>();
+  for (const one of sections) linksByPage.set(pageOf(one), (linksByPage.get(pageOf(one)) ?? 0) + one.links);
 
   function match(word: string, isLast: boolean): Matches {
     const [whole = '', ...parts] = termsOfWord(word);
@@ -102,31 +110,37 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
     if ((isLast || found === 0) && whole.length > 1)
       add(whole, found === 0 ? 1 : TERM_WEIGHTS.prefix, { prefix: true });
     if (scores.size === 0 && whole.length > 3) add(whole, TERM_WEIGHTS.misspelt, { fuzzy: 0.25, maxFuzzy: 2 });
-    return { word, scores, terms, weight: Math.log(1 + sections.length / (10 + (found + scores.size) / 2)) };
+    // The constant keeps one unusual word from outweighing the rest of a question.
+    return { scores, terms, weight: Math.log(1 + sections.length / (40 + (found + scores.size) / 2)) };
   }
 
   return (query) => {
     const words = [...new Set(query.match(WORD))].filter((word) => termsOfWord(word).length > 0);
     const matches = words.map((word) => match(word, query.endsWith(word))).filter(({ scores }) => scores.size > 0);
-    const candidates = [...new Set(matches.flatMap(({ scores }) => [...scores.keys()]))].map((id) => {
-      const section = sections[id] as Section;
-      const score = shareOf(matches, ({ scores }) => scores.get(id) ?? 0);
-      const share = shareOf(matches, ({ scores }) => Number(scores.has(id)));
-      return { section, score: score * share * weightOf(pageOf(section), matches) };
-    });
-    const factors = new Map<string, number>();
-    return candidates
-      .sort(byScore)
-      .slice(0, CANDIDATES_MAX)
-      .map(({ section, score }) => {
-        const best = bestPassage(section, matches);
-        return { section, passage: best.passage, score: score * best.score };
+    const candidates = [...new Set(matches.flatMap(({ scores }) => [...scores.keys()]))]
+      .map((id) => {
+        const section = sections[id] as Section;
+        const page = pageOf(section);
+        const weight = weightOf(page, query, matches) * (1 + LINKS_GAIN * Math.log1p(linksByPage.get(page) ?? 0));
+        return { section, page, score: weight * shareOf(matches, ({ scores }) => scores.get(id) ?? 0) };
       })
       .sort(byScore)
-      .map((result) => {
-        const factor = factors.get(pageOf(result.section)) ?? 1;
-        factors.set(pageOf(result.section), factor * SAME_PAGE);
-        return { ...result, score: result.score * factor };
+      .slice(0, CANDIDATES_MAX);
+    return candidates
+      .map(({ section, page, score }) => {
+        const siblings = candidates.filter((other) => other.page === page).map((other) => other.score);
+        const best = bestPassage(section, matches);
+        return {
+          section,
+          page,
+          passage: best.passage,
+          score: (score + PAGE_GAIN * sum(siblings.slice(0, 3))) * best.score,
+        };
+      })
+      .sort(byScore)
+      .map((result, at, all) => {
+        const earlier = all.slice(0, at).filter(({ page }) => page === result.page).length;
+        return { ...result, score: result.score * SAME_PAGE ** earlier };
       })
       .sort(byScore)
       .slice(0, RESULTS_MAX)
@@ -136,7 +150,8 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
 
 const pageOf = ({ url }: Section): string => url.replace(/#.*/, '');
 
-function weightOf(page: string, matches: readonly Matches[]): number {
+function weightOf(page: string, query: string, matches: readonly Matches[]): number {
+  if (page.includes('glossary') && /^what('s| is| are) (an? |the )?\S+( \S+)?$/i.test(query)) return 2;
   const subject = SPECIAL_SUBJECT.exec(page)?.[0].slice(0, 4);
   const isNamed = !subject || matches.some(({ terms }) => [...terms.keys()].some((term) => term.startsWith(subject)));
   return (PAGE_WEIGHTS.find(([pages]) => pages.test(page))?.[1] ?? 1) * (isNamed ? 1 : UNNAMED_SUBJECT);
@@ -147,7 +162,7 @@ const shareOf = (matches: readonly Matches[], value: (word: Matches) => number):
   sum(matches.map((word) => word.weight * value(word))) / sum(matches.map(({ weight }) => weight));
 
 /** A passage is read under its headings. It scores by the share of the query that it has, and by how closely it repeats the query. */
-function bestPassage({ headings, description = '', passages }: Section, matches: readonly Matches[]) {
+function bestPassage({ headings, description, passages }: Section, matches: readonly Matches[]) {
   const above = termsOf(`${headings.join(' ')} ${description}`);
   const shareIn = (terms: readonly string[]): number =>
     shareOf(matches, (word) => Math.max(0, ...terms.map((term) => word.terms.get(term) ?? 0)));
@@ -166,16 +181,12 @@ function bestPassage({ headings, description = '', passages }: Section, matches:
       .filter((word, at) =>
         terms.some((term, place) => word.terms.has(term) && matches[at]?.terms.has(terms[place - 1] ?? '')),
       );
-    // The words as they were typed count more than their stems and synonyms.
-    const text = `${headings.at(-1)} ${passage}`.toLowerCase();
-    const literal = shareOf(matches, ({ word }) => Number(text.includes(word.toLowerCase())));
     const closeness =
       (0.4 * neighbours.length) / Math.max(1, matches.length - 1) +
       Math.max(0.5 * ofHeading ** 2, 0.8 * likeness(definedBy(passage)) ** 2) +
-      0.3 * literal +
       0.01 * shareIn(own);
     // A long table has most words somewhere, but not in one row.
-    const score = (0.3 + shareIn(terms) ** 2) * (1 + closeness);
+    const score = (0.6 + shareIn(terms) ** 2) * (1 + closeness);
     return { passage, score };
   });
   return scored.reduce((best, one) => (one.score > best.score ? one : best));
