@@ -40,6 +40,8 @@ export async function buildManual() {
   const isCurrent = () => fs.existsSync(join(SITE, STAMP)) && fs.readFileSync(join(SITE, STAMP), 'utf8') === stamp;
   if (isCurrent()) return SITE;
 
+  // On a read-only file system, a recursive mkdir fails with the misleading ENOENT.
+  if (!fs.existsSync(DIST)) fs.accessSync(import.meta.dirname, fs.constants.W_OK);
   fs.mkdirSync(DIST, { recursive: true });
   removeAbandonedWork();
   const work = fs.mkdtempSync(join(DIST, 'work-'));

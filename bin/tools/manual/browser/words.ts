@@ -8,7 +8,9 @@ const STOP_WORDS = new Set(
   `a about am an and any are as at be been being but by can could did do does doing for from get gets getting got had has
   have how i if in into is it its me my need of on or our please should so some someone something than that the their
   them then there these they this those to us want was way we were what when where which while who why will with would
-  you your callboard happen happens possible see use using`.split(/\s+/),
+  you your callboard happen happens possible see use using also between example far just make many much sure`.split(
+    /\s+/,
+  ),
 );
 
 /** The stemmer would take these names for other words. */
@@ -62,6 +64,10 @@ const SYNONYMS = [
   'dlq dead',
   'sso oidc',
   'ttl expire',
+  'notify notification alert',
+  'difference differ versus vs choose',
+  'tenant tenancy multitenant team',
+  'safe durable durability guarantee',
   'retention keep kept',
 ].map((line) => line.split(' ').map(stemOf));
 
