@@ -44,4 +44,6 @@ export const QUESTIONS: Readonly<Record<string, string>> = {
   'port already in use': 'guides/troubleshooting',
   'replace a broken disk': 'guides/cluster',
   'roll back to the previous version': 'guides/upgrading',
+  'set the retention to 7 days': 'reference/topic-settings',
+  'mqtt last will': 'reference/mqtt',
 };

@@ -3,7 +3,7 @@
  * sections are then weighed by their page, and by their best passage.
  */
 import MiniSearch, { type Query, type SearchOptions } from 'minisearch';
-import { synonymsOf, termsOf, termsOfWord, WORD } from './words.ts';
+import { synonymsOf, termsOf, termsOfWord, WORD, wordsOfQuery } from './words.ts';
 
 export interface Section {
   /** Relative to the site's root. */
@@ -44,7 +44,7 @@ const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
 ];
 /** A page on one of these subjects is rarely the answer to a query that does not name the subject. */
 const SPECIAL_SUBJECT =
-  /actor|amqp|bridge|bullmq|chaos|kafka|leaving|mirror|mosquitto|mqtt|native|outbox|plugin|postgres|rabbit|rocket|undo|mistake/;
+  /actor|amqp|bridge|bullmq|chaos|job|kafka|leaving|mirror|mosquitto|mqtt|native|outbox|plugin|postgres|rabbit|rocket|undo|mistake/;
 const UNNAMED_SUBJECT = 0.6;
 /** The page to which others link is usually the home of its subject. */
 const LINKS_GAIN = 0.2;
@@ -115,8 +115,9 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
   }
 
   return (query) => {
-    const words = [...new Set(query.match(WORD))].filter((word) => termsOfWord(word).length > 0);
-    const matches = words.map((word) => match(word, query.endsWith(word))).filter(({ scores }) => scores.size > 0);
+    const matches = wordsOfQuery(query)
+      .map((word) => match(word, query.endsWith(word)))
+      .filter(({ scores }) => scores.size > 0);
     const candidates = [...new Set(matches.flatMap(({ scores }) => [...scores.keys()]))]
       .map((id) => {
         const section = sections[id] as Section;

@@ -7,7 +7,7 @@ export const WORD = /[\p{L}\p{N}]+(?:['’._-][\p{L}\p{N}]+)*/gu;
 const STOP_WORDS = new Set(
   `a about am an and any are as at be been being but by can could did do does doing for from get gets getting got had has
   have how i if in into is it its me my need of on or our please should so some someone something than that the their
-  them then there these they this those to us want was way we were what when where which while who why will with would
+  them then there these they this those to us want was way we were what when where which while who why with would
   you your callboard happen happens possible see use using also between example far just make many much sure`.split(
     /\s+/,
   ),
@@ -56,7 +56,9 @@ const SYNONYMS = [
   'downtime outage rolling',
   'crash fail failure',
   'broken damaged failed',
-  'list show',
+  'list show view inspect',
+  'parallel concurrency',
+  'rotate renew change',
   'memory ram',
   'cpu core',
   'slow latency',
@@ -92,6 +94,15 @@ export function termsOfWord(word: string): readonly string[] {
     known.set(word, terms);
   }
   return terms;
+}
+
+/** Leaves out stop words, and amounts such as "7 days", which are the reader's own. "Will" counts only as MQTT's noun. */
+export function wordsOfQuery(query: string): string[] {
+  const text = query.replace(/\b\d+ ?(ms|seconds?|minutes?|hours?|days?|weeks?|[kmgt]i?b)\b/gi, '');
+  const meansWill = /mqtt|last will|will message|^will$/i.test(text);
+  return [...new Set(text.match(WORD))].filter(
+    (word) => termsOfWord(word).length > 0 && (meansWill || !/^will$/i.test(word)),
+  );
 }
 
 export const termsOf = (text: string): string[] => (text.match(WORD) ?? []).flatMap(termsOfWord);
