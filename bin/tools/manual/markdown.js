@@ -29,7 +29,7 @@ export function renderCode(code, language) {
 
 /** The library's styles import a web font, and the portal's policy forbids inline styles. manual.css has the colours. */
 function renderDiagram(source, number) {
-  const svg = renderMermaidSVG(source, { padding: 8 })
+  const svg = renderMermaidSVG(source, { padding: 8, nodeSpacing: 44, layerSpacing: 56 })
     .replace(/<style>[\s\S]*?<\/style>| (style|data-[\w-]+)="[^"]*"/g, '')
     // The ids of arrowheads must be unique in a page.
     .replace(/( id="|url\(#)/g, `$1diagram-${number}-`);
