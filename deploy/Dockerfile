@@ -13,6 +13,7 @@ COPY --from=build /app/package.json ./
 COPY --from=build /app/node_modules node_modules
 COPY --from=build /app/bin bin
 COPY --from=build /app/dist dist
+COPY --from=build /app/docs docs
 RUN ln -s /app/bin/callboard.js /usr/local/bin/callboard && install -d -o node -g node /data
 USER 1000:1000
 ENV CALLBOARD_DATA=/data
