@@ -77,7 +77,7 @@ spec:
             matchLabels: { app: callboard }
       containers:
         - name: callboard
-          image: callboard:0.5.0
+          image: callboard:0.6.0
           imagePullPolicy: IfNotPresent
           # The node id follows the pod's ordinal, so that the set can be scaled up.
           command:
