@@ -75,7 +75,11 @@ class UndeliverableLog implements Actor<Inbox> {
       const { log } = this.#context;
       const fields = { letter, to: to.name, from: from.name, reason };
       if (reason === GONE) log.debug(fields, 'dropped a message for an actor that has ended');
-      else log.warn(fields, 'a message between actors could not be delivered');
+      else
+        log.warn(
+          { ...fields, manual: 'docs/reference/symptoms.md#warnings-during-a-restart' },
+          'a message between actors could not be delivered',
+        );
       return;
     }
     const counted = known === undefined ? 'others' : what;

@@ -234,7 +234,10 @@ class Membership implements Actor<Inbox> {
     if (cause === null) context.log.info({}, 'this node is healthy again');
     else {
       context.gauge(`cluster_node_fault.${cause}`, 1);
-      context.log.warn({ cause }, `this node cannot do its job: ${OUTAGES[cause]}`);
+      context.log.warn(
+        { cause, manual: 'docs/reference/cluster.md#partly-broken-nodes' },
+        `this node cannot do its job: ${OUTAGES[cause]}`,
+      );
     }
   }
 

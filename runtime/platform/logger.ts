@@ -62,9 +62,12 @@ export function createLogger(options: LoggerOptions): Logger {
   return { debug: writes('debug'), info: writes('info'), warn: writes('warn'), error: writes('error') };
 }
 
-/** If the message or its error cites a section of the manual, the field `manual` says where that is on this machine. */
-function withManual(fields: { readonly error?: unknown }, message: string): object {
-  const [section] = citedIn(isError(fields.error) ? `${message} ${fields.error.message}` : message);
+/**
+ * A line may name a section of the manual in its field `manual`, or cite one in its message or error. That field then says
+ * where the section is on this machine.
+ */
+function withManual(fields: { readonly error?: unknown; readonly manual?: unknown }, message: string): object {
+  const [section] = citedIn(`${fields.manual ?? ''} ${message} ${isError(fields.error) ? fields.error.message : ''}`);
   return section === undefined ? fields : { ...fields, manual: fileUrlOf(section).href };
 }
 

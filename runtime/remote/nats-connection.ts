@@ -83,7 +83,10 @@ export class NatsConnection {
     let delayMs = RECONNECT_MS;
     const reason = await this.#serve().catch((error: Error & { code?: string }) => {
       if (error.code !== 'CONNECTION_REFUSED' && error.code !== 'TIMEOUT')
-        warn({ servers: client.servers, reason: error.message }, 'cluster connection failed');
+        warn(
+          { servers: client.servers, reason: error.message, manual: 'docs/reference/symptoms.md#a-node-does-not-join' },
+          'cluster connection failed',
+        );
       if (this.#servers.some((server) => this.#dialsByName(server))) delayMs = RECONNECT_BY_NAME_MS;
       return error.message;
     });

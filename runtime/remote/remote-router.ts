@@ -132,7 +132,11 @@ export class RemoteRouter implements Remote {
       reachabilityChanged: ({ node, endpoint, suspected }) => {
         host.peersChanged();
         if (endpoint.channel !== 'control') return;
-        if (suspected) logger.warn({ peer: node, address: endpoint.name }, 'peer is unreachable');
+        if (suspected)
+          logger.warn(
+            { peer: node, address: endpoint.name, manual: 'docs/guides/troubleshooting.md#a-node-is-down' },
+            'peer is unreachable',
+          );
         else logger.info({ peer: node, address: endpoint.name }, 'connected to peer');
       },
     };

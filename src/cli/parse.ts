@@ -35,14 +35,16 @@ export function parsePair(text: string, what: string): readonly [name: string, v
   return [text.slice(0, at), text.slice(at + 1)];
 }
 
+const SEE_SETTINGS = 'See docs/reference/topic-settings.md.';
+
 /** Parses `--set name=value` topic settings, with units, and validates them by the same rules as the node. */
 export function parseTopicSettings(pairs: readonly string[]): Record<string, unknown> {
   const settings = new Map<string, unknown>();
   for (const pair of pairs) {
     const read = readTopicSetting(...parsePair(pair, 'setting'));
     if (read.ok) settings.set(...read.value);
-    else if (read.fault.code === 'INVALID_SETTING') throw usage(read.fault.message);
-    else throw usage(read.fault.message, `Known settings: ${TOPIC_SETTING_NAMES.join(', ')}.`);
+    else if (read.fault.code === 'INVALID_SETTING') throw usage(read.fault.message, SEE_SETTINGS);
+    else throw usage(read.fault.message, `Known settings: ${TOPIC_SETTING_NAMES.join(', ')}. ${SEE_SETTINGS}`);
   }
   return Object.fromEntries(settings);
 }

@@ -103,7 +103,7 @@ export class CallboardError extends Error {
     this.code = code;
     this.retryable = kind.retryable;
     this.hint = options.hint || kind.hint;
-    this.manual = sectionOfError(code) ?? 'docs/guides/client.md#errors';
+    this.manual = sectionOfError(code, this.hint) ?? 'docs/guides/client.md#errors';
   }
 
   /** Converts a fault returned by the node. */

@@ -1,5 +1,5 @@
 /** The section of the manual that explains each error code of the node, the client and the admin API. */
-import type { ManualSection } from './manual.ts';
+import { citedIn, type ManualSection } from './manual.ts';
 
 /**
  * Unrelated requests share these codes, and only the message says what was wrong. The best section for them is that of
@@ -27,12 +27,16 @@ export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>
   'docs/reference/admin.md#access': ['HOST_DENIED', 'ORIGIN_DENIED'],
   'docs/guides/apps.md': ['APP_EXISTS', 'APP_CONFLICT'],
   // topics and records
+  'docs/reference/symptoms.md#a-topic-queue-or-group-does-not-exist': [
+    'UNKNOWN_TOPIC',
+    'UNKNOWN_QUEUE',
+    'UNKNOWN_GROUP',
+  ],
   'docs/start/getting-started.md#write-and-read-a-topic': ['TOPIC_EXISTS'],
   'docs/reference/limits.md#topics-and-the-cluster': ['INVALID_NAME'],
   'docs/reference/kafka-compatibility.md#topics-and-metadata': ['TOPIC_INTERNAL'],
   'docs/reference/client.md#choosing-a-partition': ['UNKNOWN_PARTITION'],
   'docs/reference/symptoms.md#publishes-are-refused': [
-    'UNKNOWN_TOPIC',
     'INVALID_RECORD',
     'REJECTED_RECORD',
     'QUEUE_FULL',
@@ -56,7 +60,6 @@ export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>
   'docs/guides/exactly-once.md#transactional-messages': ['ALREADY_DECIDED'],
   'docs/reference/symptoms.md#a-transaction-holds-consumers-up': ['UNSTABLE_OFFSET'],
   // groups
-  'docs/start/getting-started.md#continue-where-you-stopped': ['UNKNOWN_GROUP'],
   'docs/guides/troubleshooting.md#reading-messages-again': ['GROUP_NOT_EMPTY', 'TOPIC_SUBSCRIBED'],
   'docs/reference/symptoms.md#a-group-keeps-rebalancing': [
     'UNKNOWN_MEMBER',
@@ -81,7 +84,6 @@ export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>
     'INVALID_TRANSACTION_TIMEOUT',
   ],
   // queues, jobs and requests
-  'docs/guides/queues.md': ['UNKNOWN_QUEUE'],
   'docs/reference/queues.md#leases': ['STALE_LEASE'],
   'docs/guides/delayed-messages.md#delayed-messages': ['UNKNOWN_SCHEDULED'],
   'docs/reference/limits.md#delayed-repeating-and-transactional-messages': ['DELAY_TOO_LONG', 'SCHEDULER_FULL'],
@@ -109,7 +111,8 @@ export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>
   'docs/guides/troubleshooting.md#the-disk-is-full': ['DISK_FULL'],
   'docs/reference/symptoms.md#files-are-damaged': ['DATA_DAMAGED'],
   'docs/guides/operations.md#stopping-a-node': ['SHUTTING_DOWN'],
-  'docs/guides/troubleshooting.md': ['TIMED_OUT', 'UNAVAILABLE', 'INTERNAL'],
+  'docs/reference/symptoms.md#a-request-times-out': ['TIMED_OUT', 'UNAVAILABLE'],
+  'docs/guides/troubleshooting.md': ['INTERNAL'],
   'docs/reference/native-protocol.md#faults': ['UNKNOWN_PRODUCER', 'OUT_OF_ORDER_SEQUENCE', 'VERSION_CONFLICT'],
   // the client
   'docs/guides/client.md#connecting': ['CLOSED'],
@@ -121,10 +124,13 @@ export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>
 
 let sectionByCode: ReadonlyMap<string, ManualSection> | undefined;
 
-/** Undefined for the general codes, and for those of a later release or another protocol. */
-export function sectionOfError(code: string): ManualSection | undefined {
+/**
+ * A section that the hint cites is more exact than that of the code. Without one, the result is undefined for the general
+ * codes, and for those of a later release or another protocol.
+ */
+export function sectionOfError(code: string, hint = ''): ManualSection | undefined {
   sectionByCode ??= new Map(
     Object.entries(CODES_BY_SECTION).flatMap(([section, codes]) => codes.map((one) => [one, section as ManualSection])),
   );
-  return sectionByCode.get(code);
+  return citedIn(hint)[0] ?? sectionByCode.get(code);
 }

@@ -14,7 +14,7 @@ const refusal = (subject: string, consequence: string, command: string): Fault =
     'INVALID_REQUEST',
     `${subject} is protected, so ${consequence}; first run "${command} --set protected=false"`,
   ),
-  hint: 'Switch the protection off with a request of its own, and then repeat this one.',
+  hint: 'Switch the protection off with a request of its own, and then repeat this one. See docs/reference/undo.md#protected-topics-and-queues.',
   isProtected: true,
 });
 

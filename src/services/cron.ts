@@ -1,7 +1,7 @@
 /** Evaluates cron expressions for the scheduler. The library loads on first use. */
 import { createRequire } from 'node:module';
 import type { Cron } from 'croner';
-import { failed, ok } from '../model/faults.ts';
+import { failed, fault, ok } from '../model/faults.ts';
 import type { CompileCron } from '../model/repeat.ts';
 import { quoteShort } from '../model/text.ts';
 
@@ -32,9 +32,8 @@ export const compileCron: CompileCron = (cron, timezone) => {
     return ok((after) => parse(cron, timezone).nextRun(new Date(after))?.getTime() ?? null);
   } catch (error) {
     const reason = (error as Error).message.replace(/^CronPattern: /, '');
-    return failed(
-      'INVALID_REQUEST',
-      `cron ${quoteShort(cron)} is not an expression such as "0 9 * * MON-FRI": ${reason}`,
-    );
+    const message = `cron ${quoteShort(cron)} is not an expression such as "0 9 * * MON-FRI": ${reason}`;
+    const hint = 'See docs/guides/delayed-messages.md#repeating-messages.';
+    return { ok: false, fault: { ...fault('INVALID_REQUEST', message), hint } };
   }
 };

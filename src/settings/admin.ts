@@ -4,7 +4,7 @@ import { boolean, integer, list, matchingOrEmpty, setting, time } from './parser
 
 export const adminRules = {
   'admin.api': setting(
-    'Serve the admin API and the portal. Health checks and metrics are always served.',
+    'Serve the admin API, the portal and the manual. Health checks and metrics are always served.',
     boolean,
     true,
   ),

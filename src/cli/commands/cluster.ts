@@ -74,6 +74,9 @@ function statusText(status: ClusterStatus): string {
   const problems = nodes.flatMap(({ node, alive, impaired }) =>
     impaired ? [`Node ${node} is ${alive ? 'impaired' : 'fenced'}: ${describeOutage(impaired)}.`] : [],
   );
+  if (!quorum) problems.push('See docs/guides/troubleshooting.md#the-cluster-has-no-quorum.');
+  else if (nodes.some(({ state, alive, impaired }) => state !== 'removed' && !alive && !impaired))
+    problems.push('Not every node is running. See docs/guides/troubleshooting.md#a-node-is-down.');
   const lost = emptyNodes.filter((id) => nodes.some(({ node }) => node === id));
   if (lost.length > 0)
     problems.push(

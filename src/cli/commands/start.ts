@@ -90,7 +90,7 @@ function banner(version: string, node: RunningNode): string {
   const portal = `${scheme}://${formatHostPort(connectableHost(node.admin.host), node.admin.port)}`;
   return `Callboard ${version}: ${node.clusterNode ? `cluster node ${node.clusterNode}` : 'one node'}, ${shards}, Node ${process.versions.node}
   clients  ${native} (native protocol)${kafka}${others.join('')}
-  admin    ${scheme}://${formatHostPort(node.admin.host, node.admin.port)} (portal, /api/v1, /health/live, /health/ready, /metrics)${management}
+  admin    ${scheme}://${formatHostPort(node.admin.host, node.admin.port)} (${node.portal === false ? '' : 'portal, /api/v1, '}/health/live, /health/ready, /metrics)${management}
   manual   ${node.portal === false ? fileUrlOf(MANUAL_INDEX) : `${portal}/${webPathOf(MANUAL_INDEX)}`}
   data     ${node.folder} (${node.storage === 'direct' ? 'written directly' : 'written through the page cache'})
   an ack   ${ackGuarantee(node)}

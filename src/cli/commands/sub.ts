@@ -143,7 +143,7 @@ function parseFilter({ filter = '', tag }: SubOptions): string | undefined {
   if (!compiled.ok)
     throw usage(
       compiled.fault.message,
-      `Give a condition such as "region IN ('eu', 'us') AND total > 100", or use --tag.`,
+      `Give a condition such as "region IN ('eu', 'us') AND total > 100", or use --tag. See docs/reference/filters.md#expressions.`,
     );
   const tags = tagFilter(tag.join('||'));
   return filter && tags ? `${tags} AND (${filter})` : filter || tags || undefined;

@@ -8,6 +8,8 @@ import { usage } from '../exit.ts';
 import { parsePair } from '../parse.ts';
 import { parseTime } from '../position.ts';
 
+const SEE_SETTINGS = 'See docs/reference/topic-settings.md#queue-settings.';
+
 export interface DueOptions {
   readonly delay?: string;
   readonly at?: string;
@@ -39,7 +41,10 @@ function parseSetting(name: string, text: string): unknown {
   const read = readQueueSetting(name, text);
   if (read.ok) return read.value;
   const { code, message } = read.fault;
-  throw usage(message, code === 'INVALID_NAME' ? `Known settings: ${QUEUE_SETTING_NAMES.join(', ')}.` : undefined);
+  throw usage(
+    message,
+    code === 'INVALID_NAME' ? `Known settings: ${QUEUE_SETTING_NAMES.join(', ')}. ${SEE_SETTINGS}` : SEE_SETTINGS,
+  );
 }
 
 /** Parses `--set name=value` pairs, and validates them by the same rules as the node. */
@@ -48,7 +53,7 @@ export function parseQueueSettings(pairs: readonly string[]): Partial<QueueSetti
     pairs.map((pair) => parsePair(pair, 'setting')).map(([name, text]) => [name, parseSetting(name, text)]),
   );
   const checked = mergeQueueSettings(undefined, settings, true);
-  if (!checked.ok) throw usage(checked.fault.message);
+  if (!checked.ok) throw usage(checked.fault.message, SEE_SETTINGS);
   return settings;
 }
 

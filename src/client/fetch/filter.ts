@@ -21,7 +21,10 @@ export type MessageFilter =
 export function filterExpression(filter: MessageFilter = ''): string {
   const expression = typeof filter === 'string' ? filter : setsExpression(filter);
   const compiled = compileFilter(expression);
-  if (!compiled.ok) throw new CallboardError('INVALID_OPTION', compiled.fault.message);
+  if (!compiled.ok)
+    throw new CallboardError('INVALID_OPTION', compiled.fault.message, {
+      hint: 'See docs/reference/filters.md#expressions.',
+    });
   return expression;
 }
 

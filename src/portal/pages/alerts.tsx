@@ -157,7 +157,7 @@ export function AlertsPage({ tab }: { tab: string }) {
   return (
     <Page
       title="Alerts"
-      about="To be notified, set alerts.webhook or alerts.topic."
+      about="The settings alerts.webhook and alerts.topic say where notifications go."
       actions={
         <Action
           label="Create rule"

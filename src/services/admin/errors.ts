@@ -22,13 +22,13 @@ export class ApiError extends Error {
   }
 
   toJSON() {
-    const manual: string = sectionOfError(this.code) ?? 'docs/reference/admin.md#errors';
+    const manual: string = sectionOfError(this.code, this.details.hint) ?? 'docs/reference/admin.md#errors';
     return { code: this.code, message: this.message, ...this.details, manual };
   }
 }
 
-export const invalid = (field: string, problem: string): ApiError =>
-  new ApiError(400, 'INVALID_REQUEST', `${field} ${problem}`, { field });
+export const invalid = (field: string, problem: string, hint?: string): ApiError =>
+  new ApiError(400, 'INVALID_REQUEST', `${field} ${problem}`, { field, ...(hint !== undefined && { hint }) });
 
 export const notFound = (what: string): ApiError => new ApiError(404, 'NOT_FOUND', `${what} does not exist`);
 

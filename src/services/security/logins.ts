@@ -241,7 +241,15 @@ export class Logins {
       this.#nextLogAt = now + LOG_INTERVAL_MS;
       // An unknown name may be a password that was typed into the wrong field.
       const known = policy.accounts.has(user) ? user : undefined;
-      this.#options.logger.warn({ address, user: known, reason: (error as Error).message }, 'login failed');
+      this.#options.logger.warn(
+        {
+          address,
+          user: known,
+          reason: (error as Error).message,
+          manual: 'docs/reference/symptoms.md#a-login-or-a-request-is-denied',
+        },
+        'login failed',
+      );
       throw error;
     }
   }

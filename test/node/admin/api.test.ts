@@ -44,7 +44,7 @@ test('topics are created, paged, changed and deleted', async (t) => {
   await api('PATCH /topics/page-a', { partitions: 2, settings: { retentionMs: 5_000 } });
   t.like(await api('GET /topics/page-a'), { partitions: 2, settings: { retentionMs: 5_000 } });
   await api('DELETE /topics/page-a');
-  const error = { code: 'UNKNOWN_TOPIC', manual: 'docs/reference/symptoms.md#publishes-are-refused' };
+  const error = { code: 'UNKNOWN_TOPIC', manual: 'docs/reference/symptoms.md#a-topic-queue-or-group-does-not-exist' };
   t.like(await api.attempt('GET /topics/page-a'), { status: 404, body: { error } });
   t.like(await t.throwsAsync(client.admin().describeTopic('page-a')), error);
 });

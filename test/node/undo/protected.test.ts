@@ -82,7 +82,8 @@ test('the default protects the topics that have no value of their own', async (t
   await admin.createTopic('clicks');
   await run('config set topics.protected true');
   t.deepEqual([await isProtected('clicks'), await isProtected('orders')], [true, false]);
-  await t.throwsAsync(admin.deleteTopic('clicks'), { message: /is protected/ });
+  const refusal = await t.throwsAsync(admin.deleteTopic('clicks'), { message: /is protected/ });
+  t.like(refusal, { manual: 'docs/reference/undo.md#protected-topics-and-queues' });
   await admin.alterTopic('clicks', { settings: { retentionMs: 60_000 } });
   await run('config unset topics.protected');
   await admin.deleteTopic('clicks');

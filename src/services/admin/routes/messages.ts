@@ -76,7 +76,8 @@ export async function readMessages({ broker, schemas }: Api, session: Session, n
   if (second !== undefined) throw invalid(second, `cannot be combined with ${first}`);
   session.require('read', { type: 'topic', name });
   const filter = compileFilter(query.filter);
-  if (!filter.ok) throw invalid('filter', `is invalid: ${filter.fault.message}`);
+  if (!filter.ok)
+    throw invalid('filter', `is invalid: ${filter.fault.message}`, 'See docs/reference/filters.md#expressions.');
   const topic = await session.topic(name);
   const backwards = query.order === 'newest';
   const cursorOf = (ranges: Range[]): string =>

@@ -26,6 +26,7 @@ test('a line that cites the manual says where its file is', (t) => {
   const { lines, log } = capture('info', 'json');
   log.info({}, 'see docs/guides/tls.md#transports.');
   log.error({ error: new Error('see docs/guides/tls.md#transports') }, 'crashed');
+  log.warn({ manual: 'docs/guides/tls.md#transports' }, 'handshake failed');
   const { href } = new URL('../../../../docs/guides/tls.md#transports', import.meta.url);
   for (const line of lines) t.is(JSON.parse(line).manual, href);
 });
