@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import Eleventy from '@11ty/eleventy';
 import { build } from 'rolldown';
+import { parse } from 'yaml';
 import { renderCode, renderPage } from './markdown.js';
 import { descriptionsOf, navigationOf, titleOf } from './navigation.js';
 import { isImage, linksIn, relativeUrl, targetOf, urlOf } from './paths.js';
@@ -12,7 +13,7 @@ const here = (name) => join(import.meta.dirname, name);
 /** `sources` has the bytes of every file that the site may show, by its path in the repository. */
 export async function writeSite({ root, output, sources, version }) {
   const read = (path) => String(sources.get(path) ?? '');
-  const manual = [...sources.keys()].filter((path) => /^(docs\/.*|CHANGELOG)\.md$/.test(path));
+  const manual = [...sources.keys()].filter((path) => /^(docs\/.*|CHANGELOG|README)\.md$/.test(path));
   // The loop also visits the files that it adds.
   const files = new Set(manual);
   for (const path of files)
@@ -68,10 +69,13 @@ export async function writeSite({ root, output, sources, version }) {
   writeFileSync(join(assets, 'manual.css'), styles.map((path) => readFileSync(path, 'utf8')).join(''));
   const searched = manual.filter((path) => path !== 'docs/README.md');
   const descriptions = descriptionsOf(
-    manual.filter((path) => !/contributing|api\/|CHANGELOG/i.test(path)),
+    manual.filter((path) => !/contributing|api\/|CHANGELOG|^README/i.test(path)),
     read,
   );
-  const sections = searched.flatMap((path) => searchableSections(urlOf(path), sectionsByPath.get(path), descriptions));
+  const phrases = readPhrases();
+  const sections = searched.flatMap((path) =>
+    searchableSections(urlOf(path), sectionsByPath.get(path), descriptions, phrases),
+  );
   // Unlike JSON, a script also loads in a page that was opened as a file.
   writeFileSync(join(assets, 'sections.js'), `globalThis.manualSections = ${JSON.stringify(sections)};\n`);
 
@@ -85,8 +89,19 @@ export async function writeSite({ root, output, sources, version }) {
   }
 }
 
+/** Returns the phrases of phrases.yaml by the URL of their section. */
+export function readPhrases() {
+  const pages = parse(readFileSync(here('phrases.yaml'), 'utf8'), { schema: 'failsafe' });
+  return new Map(
+    Object.entries(pages).flatMap(([page, sections]) => {
+      const url = urlOf(posix.join('docs', `${page}.md`));
+      return Object.entries(sections).map(([anchor, list]) => [anchor === 'top' ? url : `${url}#${anchor}`, list]);
+    }),
+  );
+}
+
 /** Returns a page's sections in the form that browser/ranking.ts describes. */
-function searchableSections(page, sections, descriptions) {
+function searchableSections(page, sections, descriptions, phrases) {
   const trail = [];
   return sections.map(({ heading, anchor, level, passages }) => {
     trail.length = level - 1;
@@ -97,7 +112,7 @@ function searchableSections(page, sections, descriptions) {
       url,
       headings: trail.filter(Boolean),
       description: [...new Set(labels)].join(' '),
-      links: labels.length,
+      phrases: phrases.get(url) ?? [],
       passages,
     };
   });

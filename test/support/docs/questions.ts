@@ -1,4 +1,4 @@
-/** Questions of a first month, and the pages that answer them. The questions and their answers are model-labelled. */
+/** Questions of a first month, and the pages or sections that answer them. The questions and their answers are model-labelled. */
 export const QUESTIONS: Readonly<Record<string, string>> = {
   'how do I reset a consumer group': 'guides/troubleshooting reference/cli',
   'disk full': 'guides/troubleshooting guides/operations',
@@ -46,4 +46,22 @@ export const QUESTIONS: Readonly<Record<string, string>> = {
   'roll back to the previous version': 'guides/upgrading',
   'set the retention to 7 days': 'reference/topic-settings',
   'mqtt last will': 'reference/mqtt',
+  'config file format': 'reference/configuration#giving-a-setting',
+  'view failed jobs': 'guides/jobs#looking-after-a-queue',
+  'how many partitions should I choose': 'guides/sizing#cpu',
+  'who changed a setting': 'guides/security#audit-log',
+  EADDRINUSE: 'guides/troubleshooting#a-node-does-not-start',
+  'does it run on windows': 'files/index#limits',
+  'how do I list all topics': 'reference/cli#all-commands',
+  RecordTooLargeException: 'reference/symptoms#publishes-are-refused',
+  'mqtt over websockets': 'guides/tls#transports',
+  'fanout exchange': 'reference/amqp#what-is-supported',
+  'rocketmq name server address': 'guides/from-rocketmq#step-3-switch-the-clients',
+  'visibility timeout': 'guides/queues#how-a-message-is-processed',
+  'inspect the state of an actor': 'guides/operating-actors#finding-a-stuck-actor',
+  'Do I need zookeeper?': 'guides/cluster#how-a-cluster-works',
+  'can two services both read the same messages': 'start/choosing#which-one',
+  'Why is my kafka consumer not getting anything?': 'guides/troubleshooting#messages-seem-to-be-missing',
+  'How can I see how many messages are waiting in a queue?': 'guides/troubleshooting#a-queue-is-stuck',
+  'can the broker call my REST service when a message arrives': 'guides/connectors#http',
 };

@@ -20,6 +20,9 @@ const pageOf = (source: string): string =>
     .concat('.html');
 const search = await createSearch(searchedSections());
 const found = (query: string): string[] => search(query).map(({ section }) => section.url);
+/** `answer` is a page, or one section of it. */
+const isAt = (url: string, answer: string): boolean =>
+  [url.replace('.html', ''), url.split('.html')[0]].includes(answer);
 
 const { renderPage } = await import(`${'../../../bin/tools/manual/markdown.js'}`);
 const render = (markdown: string): string =>
@@ -101,10 +104,19 @@ test('a site that is up to date is copied without being built again', (t) => {
   t.is(readdirSync(folder, { recursive: true }).length, files.length);
 });
 
+test('every section that has phrases exists', async (t) => {
+  const { readPhrases } = await import(`${'../../../bin/tools/manual/site.js'}`);
+  const urls = new Set(searchedSections().map(({ url }) => url));
+  t.deepEqual(
+    [...readPhrases().keys()].filter((url) => !urls.has(url)),
+    [],
+  );
+});
+
 test('nine in ten questions of a first month have their answer among the first three results', (t) => {
   const missed = Object.entries(QUESTIONS)
     .map(([question, answers]) => ({ question, answers: answers.split(' '), first: found(question).slice(0, 3) }))
-    .filter(({ answers, first }) => !first.some((url) => answers.includes(url.replace(/\.html.*/, ''))));
+    .filter(({ answers, first }) => !first.some((url) => answers.some((answer) => isAt(url, answer))));
   t.true(missed.length <= Object.keys(QUESTIONS).length / 10, JSON.stringify(missed, null, 1));
 });
 

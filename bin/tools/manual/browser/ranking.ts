@@ -1,6 +1,6 @@
 /**
  * Finds the sections that answer a query. MiniSearch looks up each word, and a section need not have them all. The best
- * sections are then weighed by their page, and by their best passage.
+ * sections are then weighed by how closely one of their phrases, or their best passage, matches the whole query.
  */
 import MiniSearch, { type Query, type SearchOptions } from 'minisearch';
 import { synonymsOf, termsOf, termsOfWord, WORD, wordsOfQuery } from './words.ts';
@@ -12,8 +12,8 @@ export interface Section {
   readonly headings: readonly string[];
   /** What the manual's index and the links to the section call it. */
   readonly description: string;
-  /** How many links of the user's pages lead to it. */
-  readonly links: number;
+  /** What it answers, in the words of a reader who does not know the manual. They come from phrases.yaml. */
+  readonly phrases: readonly string[];
   /** Its paragraphs, table rows and blocks of code. */
   readonly passages: readonly string[];
 }
@@ -36,20 +36,22 @@ interface Matches {
 /** Length counts less than by default, because the long sections are the tables of settings and errors. */
 const BM25 = { k: 1.2, b: 0.55, d: 0.3 };
 /** What a word gains, beside a score of up to 1 for the text, by standing in a place that says what the section is about. */
-const FIELD_GAINS: Readonly<Record<string, number>> = { heading: 1.1, description: 1, defined: 0.7, parents: 0.6 };
+const FIELD_GAINS: Readonly<Record<string, number>> = {
+  phrases: 1.6,
+  heading: 1.1,
+  description: 1,
+  defined: 0.7,
+  parents: 0.6,
+};
 const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
   [/^(guides|start)\//, 1.15],
   [/^(contributing|CHANGELOG)/i, 0.35],
   [/^reference\/api\//, 0.45],
 ];
-/** A page on one of these subjects is rarely the answer to a query that does not name the subject. */
-const SPECIAL_SUBJECT =
-  /actor|amqp|bridge|bullmq|chaos|job|kafka|leaving|mirror|mosquitto|mqtt|native|outbox|plugin|postgres|rabbit|rocket|undo|mistake/;
-const UNNAMED_SUBJECT = 0.6;
-/** The page to which others link is usually the home of its subject. */
-const LINKS_GAIN = 0.2;
-/** A section gains by the three best scores in its page, because they show that the whole page is about the query. */
-const PAGE_GAIN = 0.25;
+/** What a section gains if one of its phrases equals the query. */
+const PHRASE_GAIN = 2;
+/** A word that only the running text has is rarely the subject of a question. */
+const INCIDENTAL_WORD = 0.6;
 const TERM_WEIGHTS = { synonym: 0.8, part: 0.2, prefix: 0.4, misspelt: 0.5 };
 const CANDIDATES_MAX = 80;
 const RESULTS_MAX = 20;
@@ -74,28 +76,28 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
       tokenize: (term) => [term],
     },
   });
-  const documents = sections.map(({ headings, description, passages }, id) => ({
+  const documents = sections.map(({ headings, description, phrases, passages }, id) => ({
     id,
     heading: headings.at(-1),
     parents: headings.slice(0, -1).join(' '),
     description,
+    phrases: phrases.join(' '),
     defined: passages.map(definedBy).join(' '),
     text: [...headings, ...passages].join(' '),
   }));
   // In chunks, so that the reader can type meanwhile.
   await index.addAllAsync(documents, { chunkSize: 100 });
 
-  const linksByPage = new Map<string, number>();
-  for (const one of sections) linksByPage.set(pageOf(one), (linksByPage.get(pageOf(one)) ?? 0) + one.links);
-
   function match(word: string, isLast: boolean): Matches {
     const [whole = '', ...parts] = termsOfWord(word);
     const scores = new Map<number, number>();
     const terms = new Map<string, number>();
+    let isSubject = false;
     function add(query: Query, weight: number, options: SearchOptions = {}): number {
       const hits = index.search(query, options);
       for (const hit of hits) {
         const gains = Object.values(hit.match).flatMap((fields) => fields.map((field) => FIELD_GAINS[field] ?? 0));
+        isSubject ||= Math.max(...gains) > 0;
         // The largest gain counts in full, and the others by a third.
         const score = hit.score / (hits[0]?.score ?? 1) + (2 * Math.max(...gains) + sum([...new Set(gains)])) / 3;
         scores.set(hit.id, Math.max(scores.get(hit.id) ?? 0, weight * score));
@@ -111,32 +113,26 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
       add(whole, found === 0 ? 1 : TERM_WEIGHTS.prefix, { prefix: true });
     if (scores.size === 0 && whole.length > 3) add(whole, TERM_WEIGHTS.misspelt, { fuzzy: 0.25, maxFuzzy: 2 });
     // The constant keeps one unusual word from outweighing the rest of a question.
-    return { scores, terms, weight: Math.log(1 + sections.length / (40 + (found + scores.size) / 2)) };
+    const rarity = Math.log(1 + sections.length / (120 + (found + scores.size) / 2));
+    return { scores, terms, weight: rarity * (isSubject ? 1 : INCIDENTAL_WORD) };
   }
 
   return (query) => {
     const matches = wordsOfQuery(query)
       .map((word) => match(word, query.endsWith(word)))
       .filter(({ scores }) => scores.size > 0);
-    const candidates = [...new Set(matches.flatMap(({ scores }) => [...scores.keys()]))]
+    return [...new Set(matches.flatMap(({ scores }) => [...scores.keys()]))]
       .map((id) => {
         const section = sections[id] as Section;
         const page = pageOf(section);
-        const weight = weightOf(page, query, matches) * (1 + LINKS_GAIN * Math.log1p(linksByPage.get(page) ?? 0));
+        const weight = PAGE_WEIGHTS.find(([pages]) => pages.test(page))?.[1] ?? 1;
         return { section, page, score: weight * shareOf(matches, ({ scores }) => scores.get(id) ?? 0) };
       })
       .sort(byScore)
-      .slice(0, CANDIDATES_MAX);
-    return candidates
+      .slice(0, CANDIDATES_MAX)
       .map(({ section, page, score }) => {
-        const siblings = candidates.filter((other) => other.page === page).map((other) => other.score);
         const best = bestPassage(section, matches);
-        return {
-          section,
-          page,
-          passage: best.passage,
-          score: (score + PAGE_GAIN * sum(siblings.slice(0, 3))) * best.score,
-        };
+        return { section, page, passage: best.passage, score: score * best.score };
       })
       .sort(byScore)
       .map((result, at, all) => {
@@ -151,43 +147,33 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
 
 const pageOf = ({ url }: Section): string => url.replace(/#.*/, '');
 
-function weightOf(page: string, query: string, matches: readonly Matches[]): number {
-  if (page.includes('glossary') && /^what('s| is| are) (an? |the )?\S+( \S+)?$/i.test(query)) return 2;
-  const subject = SPECIAL_SUBJECT.exec(page)?.[0].slice(0, 4);
-  const isNamed = !subject || matches.some(({ terms }) => [...terms.keys()].some((term) => term.startsWith(subject)));
-  return (PAGE_WEIGHTS.find(([pages]) => pages.test(page))?.[1] ?? 1) * (isNamed ? 1 : UNNAMED_SUBJECT);
-}
-
 /** Returns the mean of a value over the query's words, in which rare words weigh more. */
 const shareOf = (matches: readonly Matches[], value: (word: Matches) => number): number =>
   sum(matches.map((word) => word.weight * value(word))) / sum(matches.map(({ weight }) => weight));
 
-/** A passage is read under its headings. It scores by the share of the query that it has, and by how closely it repeats the query. */
-function bestPassage({ headings, description, passages }: Section, matches: readonly Matches[]) {
+/**
+ * A passage is read under its headings. It scores by the share of the query that it has, and by how closely the query
+ * equals the heading, one of the section's phrases or the name of its row.
+ */
+function bestPassage({ headings, description, phrases, passages }: Section, matches: readonly Matches[]) {
   const above = termsOf(`${headings.join(' ')} ${description}`);
   const shareIn = (terms: readonly string[]): number =>
     shareOf(matches, (word) => Math.max(0, ...terms.map((term) => word.terms.get(term) ?? 0)));
-  /** How closely a heading or a row's name equals the query: neither has words that the other lacks. */
+  /** How closely a name equals the query: neither has words that the other lacks. */
   const likeness = (name: string): number => {
     const words = (name.match(WORD) ?? []).map(termsOfWord).filter((terms) => terms.length > 0);
     const asked = words.filter(([whole = '']) => matches.some(({ terms }) => terms.has(whole)));
-    return (shareIn(asked.flat()) * asked.length) / Math.max(1, words.length);
+    return shareIn(asked.flat()) * Math.sqrt(asked.length / Math.max(1, words.length));
   };
   const ofHeading = likeness(headings.at(-1) ?? '');
+  const ofPhrase = Math.max(0, ...phrases.map(likeness));
   const scored = (passages.length > 0 ? passages : ['']).map((passage) => {
     const own = termsOf(passage);
-    const terms = [...above, ...own];
-    const neighbours = matches
-      .slice(1)
-      .filter((word, at) =>
-        terms.some((term, place) => word.terms.has(term) && matches[at]?.terms.has(terms[place - 1] ?? '')),
-      );
     const closeness =
-      (0.4 * neighbours.length) / Math.max(1, matches.length - 1) +
-      Math.max(0.5 * ofHeading ** 2, 0.8 * likeness(definedBy(passage)) ** 2) +
+      PHRASE_GAIN * Math.max(ofPhrase, 0.6 * ofHeading ** 2, 0.5 * likeness(definedBy(passage)) ** 2) +
       0.01 * shareIn(own);
     // A long table has most words somewhere, but not in one row.
-    const score = (0.6 + shareIn(terms) ** 2) * (1 + closeness);
+    const score = (1.2 + Math.max(ofPhrase, shareIn([...above, ...own]) ** 2)) * (1 + closeness);
     return { passage, score };
   });
   return scored.reduce((best, one) => (one.score > best.score ? one : best));

@@ -8,9 +8,9 @@ const STOP_WORDS = new Set(
   `a about am an and any are as at be been being but by can could did do does doing for from get gets getting got had has
   have how i if in into is it its me my need of on or our please should so some someone something than that the their
   them then there these they this those to us want was way we were what when where which while who why with would
-  you your callboard happen happens possible see use using also between example far just make many much sure`.split(
-    /\s+/,
-  ),
+  you your callboard happen happens possible see use using also between example far just make many much sure anything
+  already really actually still even ever whether know mean means able tell try trying help thing things best good
+  goes went come comes coming now whole`.split(/\s+/),
 );
 
 /** The stemmer would take these names for other words. */
@@ -41,6 +41,23 @@ const SYNONYMS = [
   'portal ui dashboard console',
   'node broker server',
   'stop shutdown',
+  'restart reboot',
+  'start startup boot launch',
+  'health healthy',
+  'disable off prevent',
+  'message event record',
+  'job task',
+  'consumer subscriber',
+  'producer publisher',
+  'application app service program',
+  'machine host server',
+  'several multiple',
+  'stuck hang frozen',
+  'error exception',
+  'folder directory',
+  'purge clear empty wipe',
+  'refuse reject deny',
+  'fast faster speed',
   'undo recover restore',
   'mistake accident accidentally',
   'upgrade update',
@@ -51,12 +68,12 @@ const SYNONYMS = [
   'disaster standby site',
   'migrate move switch',
   'limit maximum max',
-  'large big size',
+  'large big size bigger biggest larger largest huge',
   'increase raise grow',
   'downtime outage rolling',
   'crash fail failure',
   'broken damaged failed',
-  'list show view inspect',
+  'list show view inspect browse check',
   'parallel concurrency',
   'rotate renew change',
   'memory ram',
