@@ -4,9 +4,10 @@
 # A key is a page, and below it a section's anchor. "top" is the text before the page's first section.
 
 ../README:
-  top: [what is this product for, overview of features, supported protocols]
+  top: [what is this product for, overview of features, supported protocols, what it replaces, why use it,
+    external dependencies]
   limits: [known limitations, unsupported missing features, is it production ready and mature, AMQP 1.0 support,
-    Kerberos GSSAPI support, run on Windows or macOS]
+    Kerberos GSSAPI support, run on Windows or macOS, is it tested on Docker or Kubernetes]
   performance: [how fast is it, throughput and latency compared with Kafka RabbitMQ Mosquitto BullMQ, benchmark results,
     messages per second]
   documentation: [license, open source, read the docs offline]
@@ -17,14 +18,16 @@ SECURITY:
 
 start/getting-started:
   top: [quickstart, hello world, prerequisites, required Node.js version]
-  install-the-package: [download, installation, npm install 404 not found, get the software, set up on my machine]
+  install-the-package: [download, installation, npm install 404 not found, get the software, set up on my machine,
+    ESM or CommonJS require, TypeScript types]
   start-a-broker: [run the server locally, default ports, where data is stored, local development,
     where data is stored on disk, data folder location, wipe all data and start fresh, reset a development broker,
     STOMP support]
   write-and-read-a-topic: [create a topic, send a first test message, console producer and consumer,
-    read a topic from the beginning]
+    read a topic from the beginning, publish a message with a key from the CLI, create a topic with partitions]
   embed-a-broker: [in-memory broker for unit tests, integration tests in CI, Jest Vitest Mocha, testcontainers,
-    mock broker, embedded in-process, test locally without installing a server, throwaway broker for tests]
+    mock broker, embedded in-process, test locally without installing a server, throwaway broker for tests,
+    use the broker as a library, start a broker from code]
   problems-with-the-installation: [npm install fails, EBADENGINE, pnpm yarn, webpack bundler error]
   continue-where-you-stopped: [what is a consumer group, resume reading after a restart]
 
@@ -41,14 +44,17 @@ start/guarantees:
   durability: [can messages be lost, data loss on power failure or crash, acks=all acks=1 acks=0,
     are messages persisted to disk, messages survive a restart, fsync, when is a message safely stored,
     avoid losing messages, broker crashes before writing, is kill -9 safe, is my data safe when the machine dies]
-  when-a-send-fails: [producer retries, send timed out, idempotent producer, enable.idempotence]
+  when-a-send-fails: [producer retries, send timed out, idempotent producer, enable.idempotence,
+    is it safe to retry a send, connection breaks while publishing]
   order: [message ordering guarantee, FIFO, same key in order, messages out of order, gaps in offsets,
     ordering across partitions, global total order, keep related events in sequence, messages arrive in the wrong order]
   consumer-groups: [consumer crashes, how rebalancing works, partition assignment,
     lose messages when a consumer crashes, consumer dies while processing, consumer joins or leaves]
   committed-offsets: [offsets expire, group lost its offsets, what lag means]
-  transactions: [atomic write to several topics, read_committed isolation level]
+  transactions: [atomic write to several topics, read_committed isolation level, publish several messages atomically,
+    all or nothing]
   integrity: [checksums, data corruption detection]
+  queues: [queues survive a restart]
 
 start/tutorial:
   top: [example application, sample project, walkthrough]
@@ -56,6 +62,7 @@ start/tutorial:
   6-survive-a-bad-message: [reject an invalid or malformed message]
   9-shut-down: [graceful shutdown of a consumer, stop a consumer cleanly]
   11-test-the-service: [test my consumer or application]
+  8-survive-the-brokers-absence: [my application while the broker restarts]
 
 guides/client:
   top: [Node.js TypeScript SDK, producer and consumer code example]
@@ -63,11 +70,12 @@ guides/client:
     client login with user and password, connection drops or is lost, JavaScript client server address]
   producing: [send a message from Node.js, send in batches or bulk, set message headers and key, fire and forget,
     producer while the broker is down, publish from code, send binary data or a Buffer, wait for the acknowledgement,
-    message headers or metadata, set the message key]
+    message headers or metadata, set the message key, flush the producer, producer batching and compression,
+    reuse a producer, forward a message, send objects]
   consuming: [subscribe to a topic in Node.js, commit offsets manually, auto commit,
     start from the beginning or a timestamp, fromBeginning, read messages from code,
     start at the earliest or latest message, acknowledge in a consumer group, when offsets are committed,
-    where a new consumer starts]
+    where a new consumer starts, consume from multiple topics, async iterator, consumer offset out of range]
   handlers: [consume in batches, process messages in parallel, consumer concurrency, handler timeout, eachBatch,
     speed up a consumer, bulk processing, slow or long-running handler]
   retries: [consumer throws an exception, retry topic, dead letter topic for a consumer group,
@@ -76,8 +84,9 @@ guides/client:
   reading-without-a-group: [broadcast to all instances, assign and seek, read from a specific offset,
     every instance gets all messages]
   typed-topics: [JSON serialization, serializer deserializer, type-safe messages, Zod, MessagePack]
-  administration: [create a topic from code programmatically, admin client]
-  errors: [client error handling, client logging with pino, retryable errors]
+  administration: [create a topic from code programmatically, admin client,
+    manage topics groups and queues from Node.js]
+  errors: [client error handling, client logging with pino, retryable errors, error codes of the JavaScript client]
 
 guides/client-package:
   top: [lightweight client without the broker]
@@ -85,7 +94,8 @@ guides/client-package:
   in-a-browser: [frontend web app, React browser WebSocket client, CORS allowed origins]
 
 guides/queues:
-  top: [work queue, task queue, distribute work among workers, SQS]
+  top: [work queue, task queue, distribute work among workers, SQS, create a queue, queue worker example, scale workers,
+    add more workers, send a message to a queue]
   how-a-message-is-processed: [visibility timeout, ack and nack, redelivery when a worker dies, what is a lease,
     worker prefetch, retry a failed message, handler throws an error, worker crashes before the ack,
     put a message back in the queue]
@@ -95,41 +105,45 @@ guides/queues:
     resend failed messages, why a message became a dead letter, empty the dead letter queue]
   looking-at-single-messages: [peek at or browse a queue, delete a single message from a queue]
   keeping-order: [FIFO queue, process in order per key or customer, sequential processing, message groups,
-    one message at a time]
-  priorities-and-length-limits: [priority queue, urgent messages first, maximum queue length, bounded queue]
+    one message at a time, parked messages, one worker per key]
+  priorities-and-length-limits: [priority queue, urgent messages first, maximum queue length, bounded queue,
+    queue is full, queue overflow drops messages]
   concurrency-and-rate-limits: [rate limit a worker or queue, throttle jobs per second, limit how many jobs run at once,
     global concurrency, concurrency per tenant or key, limiter]
   settings: [change a queue's retries or timeout]
 
 guides/jobs:
   top: [background jobs, background tasks, send emails in the background, typed jobs, create a job queue,
-    first job example]
+    first job example, TypeScript types for job data]
   states: [job lifecycle, job status, wait for a job's result, job return value, check whether a job has finished,
     get a job's output]
   adding-jobs: [enqueue a job, delayed job, run a job later, job priority, add jobs in bulk, submit a job,
     pass data to a job, run a job once at a given time]
   working-on-jobs: [job worker processor, report job progress, job logs, worker concurrency,
     run jobs one at a time or in order, process jobs in parallel, several workers, different job types,
-    percent complete]
+    percent complete, scale job workers, worker handles only some job names]
   attempts: [retry a failed job, exponential backoff, maximum job retries, fail a job without retrying,
     rerun all failed jobs, postpone a job, job throws an error, number of job attempts, delay between job retries,
-    non-retryable error, job fails permanently, job keeps failing]
+    non-retryable error, job fails permanently, job keeps failing, is this the last attempt,
+    third-party API returns 429]
   looking-after-a-queue: [view failed jobs, list or count jobs, cancel a running job, delete a job,
     pause and resume a job queue, get a job by id, job dashboard, Bull Board, why a job failed, stop or abort a job,
     job error and stack trace, how many jobs are waiting, clear all jobs, see a failed job's error]
   schedules: [cron job, repeatable recurring job, run a job every night or hour, job scheduler time zone,
     overlapping scheduled jobs, stop a schedule, daily weekly or monthly job, job every Monday morning, periodic task,
-    crontab]
+    crontab, change or remove a job schedule, run a job at an interval]
   ids: [unique jobs, prevent duplicate jobs, jobId, job deduplication, same job added twice]
   long-jobs-and-stalls: [job timeout, stalled job, long-running job, job stuck in active, worker crashes during a job,
     job runs twice, lockDuration, job takes too long, job hangs, maximum job run time, CPU-heavy job, job lock lost]
-  deploys: [graceful shutdown of a worker, SIGTERM with running jobs, redeploy workers, finish running jobs before exit]
+  deploys: [graceful shutdown of a worker, SIGTERM with running jobs, redeploy workers, finish running jobs before exit,
+    change a job queue's settings, rename a job or change its data]
   what-is-kept: [remove completed jobs automatically, clean up old jobs, removeOnComplete removeOnFail,
-    job history retention]
+    job history retention, how long job results are kept]
 
 guides/job-patterns:
   replacing-and-debouncing: [debounce jobs, update a pending job's data]
-  events: [listen for job completion, job completed or failed callback, QueueEvents, follow job progress]
+  events: [listen for job completion, job completed or failed callback, QueueEvents, follow job progress,
+    notify when a job is done]
   from-other-protocols: [add a job from Python Java Go or another language, enqueue a job over Kafka or MQTT]
   a-job-that-waits-for-others: [parent and child jobs, job dependencies, flows FlowProducer, chain jobs in a workflow,
     run a job after another job]
@@ -137,12 +151,14 @@ guides/job-patterns:
 
 guides/delayed-messages:
   delayed-messages: [schedule a message for later, deliver at a specific future time, cancel a scheduled message,
-    send with a delay, send a message tomorrow, reminder, reschedule a message]
+    send with a delay, send a message tomorrow, reminder, reschedule a message, list pending delayed messages,
+    delayed messages survive a restart]
   repeating-messages: [publish periodically, cron expression, recurring message at an interval,
     send a message every minute or hour]
 
 guides/request-reply:
   top: [RPC, request response, synchronous call, correlation id, send a message and wait for the answer]
+  when-a-responder-is-missing: [request gets no reply, RPC timeout]
 
 guides/duplicates:
   top: [producer sends duplicates]
@@ -161,8 +177,10 @@ guides/tables:
 guides/schemas:
   top: [schema registry, validate messages, Avro Protobuf JSON Schema, Confluent serializer schema.registry.url,
     register a schema, reject invalid messages, enforce a message format or contract]
-  compatibility: [schema evolution, backward compatible change, incompatible schema 409, add a field to a schema]
-  bindings: [enforce a schema on a topic]
+  compatibility: [schema evolution, backward compatible change, incompatible schema 409, add a field to a schema,
+    new schema version is rejected]
+  bindings: [enforce a schema on a topic, why a message fails schema validation, turn on validation gradually]
+  the-cost-of-validation: [schema validation overhead]
 
 guides/chaos:
   top: [fault injection, test failover and resilience, simulate a broker crash]
@@ -176,15 +194,18 @@ guides/actors:
   top: [what is a keyed actor, stateful processing per key, digital twin or device shadow, Durable Objects,
     virtual actors, detect silent devices, when to use actors, run code for each device or user, actor example]
   writing-handlers: [actor state persistence, actor timer or timeout, send from one actor to another, actor concurrency,
-    does an actor survive a restart, publish from an actor]
+    does an actor survive a restart, publish from an actor, cancel an actor's alarm, expire an idle actor,
+    store data in an actor]
   named-and-repeating-alarms: [periodic actor timer, several timers or reminders]
-  sending-and-asking: [call an actor from my application, get a reply from an actor, state machine or saga]
+  sending-and-asking: [call an actor from my application, get a reply from an actor, state machine or saga,
+    read an actor's state from code, actors ask each other]
   from-other-protocols: [send to an actor from Kafka MQTT or AMQP]
   reading-topics: [windowed aggregation, stream processing, count per minute, actor consumes a topic]
   testing: [unit test an actor]
   when-a-handler-fails: [actor throws an exception, actor crashes, actor retries]
   calling-other-systems: [call an external API or database from an actor, actor side effects]
   changing-the-states-shape: [migrate actor state, actor state versioning]
+  in-production: [how many actors, actors in a cluster]
 
 guides/operating-actors:
   calling-an-actor-over-http: [actor REST API, ask an actor with curl]
@@ -198,11 +219,15 @@ guides/deploying-actors:
   more-partitions: [scale actors]
 
 guides/plugins:
-  top: [write a plugin, extend the broker with custom code, server-side hooks]
+  top: [write a plugin, extend the broker with custom code, server-side hooks, plugin imports other files or packages,
+    are plugins sandboxed, plugin language]
   interceptors: [validate modify or reject messages on publish, mask or enrich fields before storing]
   options: [configure a plugin]
   loading-plugins: [install deploy or reload a plugin]
   failures: [plugin crashes or times out]
+  testing-a-plugin: [unit test a plugin]
+  events-messages-and-child-actors: [react to broker events, hook on client connect or topic creation]
+  examples: [plugin template or scaffold]
 
 guides/plugin-consumers:
   top: [process a stream inside the broker]
@@ -216,15 +241,20 @@ guides/from-kafka:
     move from MSK or Confluent, will my Kafka application work unchanged, copy data from an existing Kafka cluster]
   step-4-cut-over: [switch clients from Kafka]
   what-differs: [differences from Kafka, compared to Kafka, JMX]
+  moving-in-stages: [migrate gradually from Kafka]
+  step-2-create-the-mirror: [mirror a Kafka cluster]
 
 guides/from-rabbitmq:
   top: [migrate from RabbitMQ, replace RabbitMQ, amqplib example]
   step-1-import-the-definitions: [import RabbitMQ definitions.json users and queues]
   what-differs: [differences from RabbitMQ, quorum queues or mirrored queues, RabbitMQ plugins, federation]
+  step-2-deal-with-the-waiting-messages: [migrate existing RabbitMQ messages]
+  step-3-switch-the-clients: [AMQP over TLS amqps]
 
 guides/from-mosquitto:
   top: [migrate from Mosquitto, replace Mosquitto, import mosquitto_passwd password file and ACL file]
   step-1-see-what-would-be-imported: [convert mosquitto.conf]
+  what-differs: [differences from Mosquitto]
 
 guides/from-rocketmq:
   top: [migrate from RocketMQ, RocketMQ gRPC proxy example]
@@ -235,6 +265,8 @@ guides/from-rocketmq:
 guides/from-bullmq:
   top: [migrate from BullMQ or Bull, Redis protocol support, does it need Redis]
   what-maps-to-what: [BullMQ equivalent API]
+  what-has-no-equivalent: [BullMQ features that are missing, sandboxed processors, LIFO]
+  moving-with-jobs-in-flight: [copy existing jobs from Redis]
 
 guides/leaving:
   top: [migrate back to Apache Kafka, vendor lock-in, MirrorMaker]
@@ -243,17 +275,21 @@ guides/connectors:
   top: [available connectors and integrations, sinks and sources, Kafka Connect alternative, rule engine, ETL pipeline,
     integrate with another system]
   rules: [transform messages, JSONata mapping, test a connector, drop or reshape messages in a connector]
-  topics: [copy or forward messages from one topic to another, route by content, split a topic]
+  topics: [copy or forward messages from one topic to another, route by content, split a topic,
+    filter a topic into another topic, re-key messages]
   http: [webhook, push messages to an HTTP endpoint or REST service, HTTP sink, call a URL for each message,
-    webhook signature]
+    webhook signature, authentication headers for a webhook, webhook retries]
   outages-and-dead-letters: [connector target is down, connector errors and retries]
   replays: [backfill a connector, rerun a connector]
   changing-connectors: [add edit or remove a connector]
   variables-and-secrets: [passwords in connector config]
+  guarantees: [connector delivery guarantees]
 
 guides/postgres:
   top: [PostgreSQL sink, write messages to a database table, JDBC sink, upsert, save messages in a SQL database]
   debezium: [CDC, change data capture]
+  connecting: [PostgreSQL connection string and SSL, RDS Supabase PgBouncer]
+  values: [map JSON fields to columns]
 
 guides/outbox:
   top: [transactional outbox pattern, publish events from PostgreSQL, dual write,
@@ -264,7 +300,7 @@ guides/data-lake:
     write messages to S3 files]
 
 guides/bridges:
-  top: [MQTT bridge to another broker, connect two brokers]
+  top: [MQTT bridge to another broker, connect two brokers, forward MQTT messages to a cloud or central broker]
   an-edge-gateway: [edge to cloud, store and forward while offline]
   amqp: [RabbitMQ shovel, move messages from RabbitMQ]
 
@@ -280,17 +316,18 @@ guides/production:
 
 guides/cluster:
   top: [high availability, HA, try a local cluster on a laptop, cluster status, set up replication, redundancy,
-    is the cluster healthy, list the nodes]
+    is the cluster healthy, list the nodes, run multiple brokers on one machine, which node is the controller]
   how-a-cluster-works: [minimum number of nodes, two node cluster, ZooKeeper KRaft or Raft, leader election,
     how replication works, how many failures are tolerated, split brain, automatic failover, the leader goes down,
     what is the controller, odd number of nodes, quorum size, survive a node failure, is one node enough,
     network partition]
-  starting: [form or bootstrap a cluster, rack awareness, availability zones, multi-AZ, node discovery]
-  what-clients-get: [clients during a failover]
-  replacing-a-disk: [replace a failed disk or dead node, node lost its data]
+  starting: [form or bootstrap a cluster, rack awareness, availability zones, multi-AZ, node discovery,
+    set the cluster token, node id, cluster configuration, seed nodes]
+  what-clients-get: [clients during a failover, which node clients connect to, bootstrap addresses of a cluster]
+  replacing-a-disk: [replace a failed disk or dead node, node lost its data, rebuild a node]
   adding-and-removing-nodes: [add a node, scale out or expand the cluster, decommission a broker, remove a node,
     scale down, change a node's IP address or hostname, move a node to a new or bigger server, join an existing cluster,
-    horizontal scaling, shrink the cluster]
+    horizontal scaling, shrink the cluster, move the data folder to another machine]
   balance: [rebalance partitions across nodes, uneven load, new node gets no traffic, preferred leader,
     one node is busier than the others]
   moving-partitions: [change the replication factor, reassign partitions, drain a node for maintenance,
@@ -300,22 +337,26 @@ guides/cluster:
 
 guides/deployment:
   top: [run in Docker]
-  the-image: [Docker image, Docker Hub, Dockerfile, container volume]
+  the-image: [Docker image, Docker Hub, Dockerfile, container volume, container environment variables,
+    persist data in Docker, container exits at once]
   compose: [docker-compose.yml]
 
 guides/kubernetes:
-  top: [deploy on Kubernetes, Helm install, StatefulSet, EKS GKE AKS]
+  top: [deploy on Kubernetes, Helm install, StatefulSet, EKS GKE AKS, persistent volume and resource requests,
+    get the admin password on Kubernetes]
   scheduling-and-racks: [pod anti-affinity, tolerations, spread over zones]
   clients-outside-kubernetes: [expose outside Kubernetes, LoadBalancer NodePort ingress]
   certificates-and-passwords: [Argo CD, Kubernetes secrets]
   rollouts-and-scaling: [scale pods, helm upgrade]
+  without-helm: [plain Kubernetes manifests]
+  a-service-account: [IRSA IAM role]
 
 guides/sizing:
   top: [load test, benchmark my setup, capacity planning, kafka-producer-perf-test, measure throughput]
   starting-points: [hardware requirements, minimum system requirements, instance or machine size, what server to buy,
     recommended CPU and RAM]
   cpu: [how many partitions should a topic have, choose the partition count, how many cores or shards,
-    multi-core threads]
+    multi-core threads, use more CPU cores]
   a-saturated-shard: [high CPU usage, one core at 100%, hot partition]
   memory: [how much RAM, high memory usage, limit memory, heap size, container OOMKilled,
     how many connections can a node handle, broker uses too much memory, reduce the memory footprint, OOM killer]
@@ -335,6 +376,7 @@ guides/remote-storage:
   stores: [MinIO or S3-compatible endpoint, S3 bucket credentials, HDFS]
   the-archive: [archive messages for compliance]
   when-something-fails: [S3 is down]
+  three-ways-to-use-the-store: [enable tiering for a topic]
 
 guides/export-apply:
   top: [declarative topics in YAML, GitOps, infrastructure as code, provision topics and users from CI,
@@ -344,13 +386,15 @@ guides/export-apply:
 guides/security:
   top: [enable authentication, create a user, add an account, require a username and password,
     default admin password and credentials, secure the broker, turn on logins, password-protect the portal,
-    find the initial admin password, service account for an application, disable anonymous access]
+    find the initial admin password, service account for an application, disable anonymous access, default login,
+    admin username]
   logging-in: [SASL mechanisms, SASL PLAIN SCRAM, authentication methods]
   rights: [ACL, grant permissions on a topic, read-only user, authorization, roles RBAC,
     restrict an MQTT device to its own topics, revoke access, list a user's permissions, make a topic read-only,
     give a service access to only one topic, who can publish or subscribe, deny access,
     produce-only or consume-only user, MQTT ACL, make a user an admin, view-only access for developers,
-    user may read but not write, allow or forbid an action]
+    user may read but not write, allow or forbid an action, wildcard or prefix permissions,
+    permissions for a consumer group, remove a permission]
   bans: [block an IP address, blacklist, disable or lock out a user, restrict access by IP address]
   changing-a-password-without-an-outage: [change a user's password, rotate credentials]
   a-lost-administrator-password: [forgot the admin password, reset the admin password, locked out]
@@ -359,24 +403,25 @@ guides/security:
 guides/external-logins:
   top: [external authentication]
   a-login-service: [HTTP auth backend, authenticate against my own user database, LDAP or Active Directory]
-  tokens: [JWT authentication, OAuth2 OAUTHBEARER, JWKS, bearer token]
+  tokens: [JWT authentication, OAuth2 OAUTHBEARER, JWKS, bearer token, token expires, machine-to-machine login]
 
 guides/single-sign-on:
   top: [SSO, OIDC OpenID Connect login to the web UI]
   providers: [log in with Keycloak Okta Google, Azure AD Entra]
+  rights: [map identity provider groups to permissions]
 
 guides/tls:
   top: [enable TLS or SSL, encryption in transit, encrypt connections, self-signed certificate, HTTPS for the portal,
-    turn on encryption, client trusts the CA certificate]
+    turn on encryption, client trusts the CA certificate, configure the certificate and key]
   renewing-a-certificate: [rotate certificates without a restart, certificate expiry,
     Let's Encrypt or cert-manager renewal]
   changing-the-authority: [rotate the CA]
   client-certificates: [mutual TLS, mTLS, X.509 certificate authentication, revoke a certificate]
   transports: [MQTT over WebSocket, mqtts port 8883, amqps port 5671, TLS and plaintext at the same time, QUIC,
-    MQTT from a browser]
+    MQTT from a browser, disable TLS for one listener, supported TLS versions, secure WebSocket wss]
 
 guides/proxies:
-  top: [behind a load balancer, reverse proxy, TLS termination]
+  top: [behind a load balancer, reverse proxy, TLS termination, single address for a cluster]
   the-nodes: [real client IP address, PROXY protocol, X-Forwarded-For]
   the-portal: [web UI under a subpath, sticky sessions]
 
@@ -388,7 +433,7 @@ guides/stored-secrets:
 
 guides/apps:
   top: [multi-tenancy, isolate teams, namespaces, share a cluster between tenants,
-    several environments or projects on one cluster, separate dev and staging]
+    several environments or projects on one cluster, separate dev and staging, onboard a new team]
   grants: [share a topic with another team]
   limits: [quota per tenant or team, storage quota, noisy neighbour]
 
@@ -399,16 +444,18 @@ guides/operations:
   clients-on-other-machines: [allow remote connections, bind address 0.0.0.0, listen on all interfaces,
     advertised.listeners, connect from outside a Docker container, only works on localhost,
     connect from another host or computer, access over the network, public IP or NAT, refuses to start without insecure]
-  health-checks: [health endpoint, liveness and readiness probe, healthz]
+  health-checks: [health endpoint, liveness and readiness probe, healthz, load balancer or Docker health check,
+    wait until the broker is ready]
   disk-space: [free disk threshold, disk alarm watermark]
   before-you-delete-something: [delete a topic, dry run, what depends on a topic]
   nodejs-versions-and-platforms: [supported operating systems, supported Node.js versions]
 
 guides/monitoring:
   top: [monitoring, observability, metrics endpoint, external monitoring system]
-  prometheus-and-grafana: [Grafana dashboard, Prometheus scrape config, exporter]
-  the-metrics: [which metrics to watch, consumer lag metric, monitor queue depth]
-  adding-a-rule: [alert on consumer lag, custom alert, change an alert's threshold]
+  prometheus-and-grafana: [Grafana dashboard, Prometheus scrape config, exporter, metrics are missing from the scrape,
+    Prometheus alert rules]
+  the-metrics: [which metrics to watch, consumer lag metric, monitor queue depth, message rate and traffic metrics]
+  adding-a-rule: [alert on consumer lag, custom alert, change an alert's threshold, silence or disable an alert]
   being-notified: [send alerts to Slack PagerDuty or a webhook, alert notifications, get paged when something breaks]
   refusals: [which clients get errors, rejected requests]
   built-in-alerts: [set up alerting]
@@ -419,11 +466,13 @@ guides/trace:
   the-key-index: [speed up a message search]
 
 guides/usage:
-  top: [who produces to or consumes a topic, traffic per user]
+  top: [who produces to or consumes a topic, traffic per user, messages per second of a topic or user,
+    which applications use a topic]
   can-this-topic-go: [find unused topics]
 
 guides/troubleshooting:
-  top: [change the log level, enable debug logging, verbose logs, view the broker's logs, diagnose a problem]
+  top: [change the log level, enable debug logging, verbose logs, view the broker's logs, diagnose a problem,
+    where the broker logs go]
   a-node-does-not-start: [EADDRINUSE, address or port already in use, broker fails to start,
     EACCES permission denied on the data folder, unknown setting, broker does not come up, crashes at startup,
     exits immediately, port conflict, MQTT or AMQP port is not listening]
@@ -435,17 +484,18 @@ guides/troubleshooting:
     reduce latency, make publishing faster, sending takes too long, poor performance]
   the-disk-is-full: [no space left on device, ENOSPC, free up disk space, disk usage keeps growing,
     old messages are not deleted, retention does not work, running out of disk, which topic uses the most space,
-    reclaim storage]
+    reclaim storage, size of a topic on disk]
   a-group-falls-behind: [check consumer lag, lag keeps growing, slow consumer, consumer is stuck, skip a bad message,
     scale consumers, kafka-consumer-groups describe, consumer is slower than the producer, consumers cannot keep up,
     how far behind is a consumer, members of a consumer group, which consumers are connected, show a group's offsets,
-    consumer stopped consuming, backlog is growing, messages are delayed or arrive late]
+    consumer stopped consuming, backlog is growing, messages are delayed or arrive late, see committed consumer offsets,
+    partition assignment of a group, uneven partitions or skewed keys]
   reading-messages-again: [reset consumer group offsets, replay or reprocess messages, seek to a timestamp,
     rewind to the beginning, skip the backlog, read yesterday's messages again, start a consumer over,
     move a group's offset, jump to the latest offset]
   a-queue-is-stuck: [jobs stay waiting, worker does not pick up jobs, messages pile up in a queue, queue depth,
     unacked messages, how many messages are waiting in a queue, queue length or size, worker stopped processing jobs,
-    job never runs, queue does not drain, idle workers]
+    job never runs, queue does not drain, idle workers, queue statistics, queue has no consumers]
   messages-seem-to-be-missing: [consumer receives no messages, messages lost or disappeared, auto.offset.reset,
     new consumer misses old messages, Kafka consumer gets nothing, consumer does not get messages,
     published message never arrives, messages vanish or expire too early, topic is empty]
@@ -463,13 +513,14 @@ guides/upgrading:
   going-back: [downgrade, roll back to the previous version]
   notes-on-earlier-releases: [release notes, breaking changes]
   before-you-start: [upgrade clients or brokers first]
+  a-single-node: [upgrade a standalone broker]
 
 guides/backup:
-  top: [back up and restore, take a snapshot]
+  top: [back up and restore, take a snapshot, backup strategy]
   creating-backups: [back up to S3, online hot backup, back up while running, backup destination]
   a-nightly-job: [schedule automatic daily backups, incremental backups, delete old backups, verify a backup,
-    check that a backup is valid, backup retention, backup cron]
-  restoring: [restore a cluster from a backup, restore an older backup]
+    check that a backup is valid, backup retention, backup cron, backup size and storage, alert when a backup fails]
+  restoring: [restore a cluster from a backup, restore an older backup, restore onto a new or different cluster]
   a-deleted-topic: [restore a single topic]
   encryption: [encrypt backups]
   copying-a-data-folder-instead: [volume snapshot, rsync the data directory]
@@ -504,69 +555,83 @@ reference/configuration:
   giving-a-setting: [config file format, config file location, callboard.yaml, server.properties,
     configure with environment variables, precedence of flags, validate the config, show the effective config,
     how to configure the broker, YAML settings, env vars, command line flags]
-  settings-that-every-installation-decides: [change the data directory, log.dirs]
+  settings-that-every-installation-decides: [change the data directory, log.dirs, most important settings,
+    set the memory limit, put the data on another disk]
   live-settings: [change settings at runtime without a restart, dynamic config, reload the config,
     which settings need a restart]
-  listeners: [disable a protocol, turn off MQTT AMQP or RocketMQ]
+  listeners: [disable a protocol, turn off MQTT AMQP or RocketMQ, bind one listener to another address]
   topic-creation: [disable automatic topic creation, auto.create.topics.enable, default number of partitions,
     stop clients from creating topics, are topics created automatically]
   requests-and-disk-space: [maximum connections]
   portal-metrics-alerts-and-the-log: [JSON log format, log level, change the web UI port, disable the portal]
   kafka: [change the Kafka port]
   mqtt: [change the MQTT port, MQTT keep-alive, MQTT session expiry, allow anonymous MQTT clients, max_queued_messages,
-    max_inflight_messages]
+    max_inflight_messages, maximum MQTT packet size, MQTT offline queue limit]
   amqp: [change the AMQP port, AMQP heartbeat, consumer_timeout, delivery acknowledgement timed out]
   rocketmq: [RocketMQ delay levels]
-  consumer-groups-and-transactions: [session.timeout.ms, transaction timeout]
+  consumer-groups-and-transactions: [session.timeout.ms, transaction timeout, how long offsets are kept,
+    offsets.retention.minutes]
   delayed-and-transactional-messages: [maximum delay]
+  native-protocol: [change the native port]
 
 reference/topic-settings:
   top: [change a topic's config, increase the number of partitions, add partitions, reduce partitions,
     different settings per topic, edit an existing topic, more partitions for an existing topic]
   retention: [how long messages are kept, change retention, default retention period, keep messages forever,
     delete old messages automatically, limit a topic's size, keep until consumed, topic TTL, retention per topic,
-    when are messages deleted, expire old data, store messages longer, keep data for a month or a year]
+    when are messages deleted, expire old data, store messages longer, keep data for a month or a year,
+    delete messages older than a given age, retention by size, segment size]
   erasure: [GDPR, right to be forgotten, permanently delete personal data]
   durability: [replication factor, min.insync.replicas, in-memory topic]
-  records: [compression gzip snappy lz4 zstd, max.message.bytes, LogAppendTime, compress messages]
+  records: [compression gzip snappy lz4 zstd, max.message.bytes, LogAppendTime, compress messages, message timestamps]
   compaction: [log compaction, compacted topic, cleanup.policy, tombstone, keep only the latest value per key]
   mqtt-and-amqp: [map an MQTT prefix or AMQP exchange to a topic]
   retries: [message TTL, message expiration, maximum delivery attempts, retry delay backoff, poison message,
-    lease or ack timeout, retry after a fixed delay, number of retries, drop stale messages]
+    lease or ack timeout, retry after a fixed delay, number of retries, drop stale messages,
+    change the dead letter topic's name]
   order-and-pace: [single active consumer, exclusive consumer, maximum unacked messages]
+  queue-settings: [all queue options]
 
 reference/limits:
+  top: [limits and maximums]
   messages: [maximum message size, send large messages or files, payload size limit, max.request.size,
     how big can a message be, raise the message size limit]
   topics-and-the-cluster: [maximum number of topics or partitions, topic naming rules, allowed characters in names]
   connections-and-rates: [connection limit, idle connection timeout]
   jobs: [maximum job payload or result size]
+  queues: [maximum number of queues]
 
 reference/cli:
   top: [CLI, command line tool, shell completion]
   connecting-and-logging-in: [point the CLI at a remote server, CLI credentials]
   saved-connections: [CLI profiles or contexts, switch between clusters]
-  pub: [publish from a file or stdin, kafka-console-producer]
+  pub: [publish from a file or stdin, kafka-console-producer, send a message with a key or headers from the CLI,
+    bulk import messages]
   sub: [tail a topic, print messages in the terminal, kafka-console-consumer,
-    subscribe to several topics by wildcard or regex, watch messages live, view the contents of a topic]
+    subscribe to several topics by wildcard or regex, watch messages live, view the contents of a topic,
+    print keys and headers, output as JSON]
   positions: [read the last N messages, read from a time or offset]
   copying-a-topic: [dump or export messages to a JSON file, rename or clone a topic]
   jobs-and-queue-messages: [list failed jobs from the command line]
   all-commands: [list all topics, describe a topic, delete a topic, list consumer groups, delete a consumer group,
     list queues, purge or empty a queue, pause a queue or consumer group, delete a queue, list or delete users,
     list scheduled messages, command cheat sheet, remove a user, unsubscribe an old consumer group,
-    show a topic's partitions and offsets]
+    show a topic's partitions and offsets, pause consumption, create a queue from the CLI, show a topic's settings,
+    which node leads a partition]
+  units: [duration and size syntax]
+  exit-codes: [use the CLI in scripts]
 
 reference/admin:
-  top: [web UI, admin console, management dashboard, GUI, open the portal, portal URL and port]
+  top: [web UI, admin console, management dashboard, GUI, open the portal, portal URL and port,
+    Kafka UI or AKHQ alternative, RabbitMQ management UI alternative]
   portal: [browse messages in the UI, purge or truncate a topic, delete all messages in a topic,
     count the messages in a topic, list connected clients, kick or disconnect a client, who is connected,
-    clear a topic without deleting it, which client floods the broker]
+    clear a topic without deleting it, which client floods the broker, throughput charts, live view of a topic]
   repairs: [edit and resend a message]
   api: [REST API, HTTP API, OpenAPI Swagger, publish with curl, send a message without a client library]
   sending-and-reading: [produce and consume over HTTP, REST proxy]
   jobs-and-queue-messages: [manage jobs over HTTP]
-  access: [REST API authentication, API token or key, portal returns 403]
+  access: [REST API authentication, API token or key, portal returns 403, log in to the portal]
 
 reference/alerts:
   default-rules: [list of built-in alerts, what an alert means]
@@ -592,15 +657,18 @@ reference/queues:
 
 reference/kafka-compatibility:
   top: [is it Kafka compatible]
-  what-is-supported: [supported Kafka versions and APIs, Kerberos GSSAPI, KIP-848]
+  what-is-supported: [supported Kafka versions and APIs, Kerberos GSSAPI, KIP-848,
+    Kafka transactions and idempotence support, unsupported Kafka features]
   clients: [supported languages and client libraries, Python client, Java or Spring Boot client, Go Golang client,
     librdkafka, Kafka Streams, .NET C# Rust Ruby or PHP client, SDK for other languages,
     kafkajs sarama franz-go confluent-kafka, which clients are tested]
   topic-configs: [Kafka topic config equivalents]
   lag-tools-and-__consumer_offsets: [Burrow lag exporter]
-  quotas: [limit a client's throughput, throttle a producer or user, rate limit clients, bandwidth quota]
+  quotas: [limit a client's throughput, throttle a producer or user, rate limit clients, bandwidth quota,
+    rate limit per user]
   command-line-tools: [kafka-topics.sh, kafka-consumer-groups.sh, does Kafka Connect work, Kafka's shell scripts]
   error-codes: [NOT_LEADER_OR_FOLLOWER, NotLeaderOrFollowerException, COORDINATOR_NOT_AVAILABLE]
+  consumer-groups: [Kafka rebalance protocol and assignors]
 
 reference/mqtt:
   top: [supported MQTT versions, MQTT 5 support, QoS levels 0 1 2, MQTT last will and testament LWT,
@@ -620,19 +688,24 @@ reference/mqtt:
   special-names: [MQTT delayed publish]
   administration: [list MQTT clients and subscriptions, clear retained messages, delete an MQTT session,
     which devices are connected]
+  rewrites-and-automatic-subscriptions: [rename MQTT topics]
+  qos-0-through-memory: [faster MQTT QoS 0]
+  failover: [MQTT sessions in a cluster]
 
 reference/amqp:
   top: [RabbitMQ client compatibility, Celery, pika, Spring AMQP, AMQP connection URL]
   what-is-supported: [exchange types, fanout direct topic or headers exchange, routing keys and bindings,
     publisher confirms, RabbitMQ prefetch basic.qos, quorum queues, RabbitMQ streams, x-message-ttl, AMQP 1.0,
-    direct reply-to, durable exclusive or auto-delete queue, basic.ack basic.nack requeue, x-max-priority]
+    direct reply-to, durable exclusive or auto-delete queue, basic.ack basic.nack requeue, x-max-priority,
+    RabbitMQ queue TTL and maximum length, mandatory flag and alternate exchange, AMQP transactions]
   messages-are-records: [read AMQP messages from Kafka, share messages between AMQP and MQTT,
     Kafka producer sends to a RabbitMQ queue, mix protocols]
   exchanges-and-queues: [delayed message exchange, consistent hash exchange, PRECONDITION_FAILED inequivalent arg,
     redeclare a queue with other arguments]
-  dead-letters: [dead letter exchange, DLX]
+  dead-letters: [dead letter exchange, DLX, RabbitMQ rejected messages]
   blocked-publishers: [connection.blocked, RabbitMQ flow control, backpressure]
   rights: [ACCESS_REFUSED, guest user cannot log in, permissions on exchanges and queues]
+  durability-and-failover: [persistent AMQP messages, RabbitMQ high availability]
 
 reference/rabbitmq-management:
   management-api: [rabbitmqadmin, RabbitMQ management plugin on port 15672, KEDA autoscaling, Terraform provider]
@@ -642,6 +715,8 @@ reference/rocketmq:
   what-is-supported: [supported RocketMQ clients and versions, RocketMQ ordered or FIFO messages,
     RocketMQ delayed messages, RocketMQ retries and DLQ, RocketMQ broadcast push or POP consumers]
   tools-and-quotas: [RocketMQ dashboard or console]
+  the-position-of-a-group: [reset a RocketMQ group's offset]
+  where-a-group-starts: [ConsumeFromWhere]
 
 reference/connectors:
   states: [connector status]
@@ -657,6 +732,8 @@ reference/cluster:
 reference/capacity:
   when-memory-is-full: [out of memory]
   large-clusters: [maximum cluster size]
+  backlogs: [large backlog, millions of waiting messages]
+  many-partitions: [thousands of topics or partitions]
 
 reference/node:
   a-failed-volume: [exit code 74, CrashLoopBackOff, read-only file system]
@@ -664,7 +741,7 @@ reference/node:
   platforms: [Windows, macOS Mac]
 
 reference/state:
-  top: [what a backup includes]
+  top: [what a backup includes, are offsets users and jobs backed up]
 
 reference/symptoms:
   tls-fails: [SSL handshake failed, certificate verify failed, PKIX path building failed, unknown certificate authority,
@@ -672,16 +749,17 @@ reference/symptoms:
   a-login-or-a-request-is-denied: [authentication failed, SaslAuthenticationException, not authorized,
     access or permission denied, TopicAuthorizationException, GroupAuthorizationException, bad username or password,
     401 unauthorized, cannot log in, user has no access to a topic, forbidden]
-  a-client-times-out-on-a-slow-link: [request timed out on a slow network]
+  a-client-times-out-on-a-slow-link: [request timed out on a slow network, mobile or satellite connection]
   publishes-are-refused: [message too large, RecordTooLargeException MESSAGE_TOO_LARGE, UNKNOWN_TOPIC_OR_PARTITION,
     topic does not exist or is not found, publish fails or is rejected, producer TimeoutException, OVERLOADED,
-    QUEUE_FULL, producer gets an error]
+    QUEUE_FULL, producer gets an error, publish times out]
   a-group-keeps-rebalancing: [rebalance loop or storm, consumer kicked out of the group, CommitFailedException,
     max.poll.interval.ms exceeded, REBALANCE_IN_PROGRESS]
   a-transaction-holds-consumers-up: [hanging transaction, read_committed consumer is stuck]
   a-plugin-or-connector-fails: [connector is stuck, connector does not work or deliver]
-  errors-at-the-start: [data directory is locked]
-  a-node-does-not-join: [cluster does not form, nodes cannot see each other, new node is missing from the cluster]
+  errors-at-the-start: [data directory is locked, another process uses the data folder]
+  a-node-does-not-join: [cluster does not form, nodes cannot see each other, new node is missing from the cluster,
+    node does not rejoin after a restart]
   leaders-keep-changing: [frequent leader elections, flapping nodes]
   files-are-damaged: [corrupt log segment, corrupted data, CORRUPT_MESSAGE]
 
@@ -691,3 +769,19 @@ reference/logins:
 
 reference/glossary:
   using-the-broker: [what is a shard, definitions of terms]
+
+reference/actors:
+  limits: [maximum actor state size, actor memory limit]
+
+reference/backups:
+  while-a-backup-runs: [does a backup slow or block the broker, backup fails or times out, is a backup consistent]
+
+reference/repeating-messages:
+  missed-ticks: [cron runs missed during downtime, daylight saving time]
+
+reference/rights:
+  actions: [list of all permissions]
+  kafka: [kafka-acls.sh]
+
+reference/native-protocol:
+  top: [write my own client, wire protocol]
