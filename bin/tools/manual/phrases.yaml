@@ -43,7 +43,8 @@ start/guarantees:
   top: [delivery semantics, at least once, at most once, what is guaranteed, is delivery reliable]
   durability: [can messages be lost, data loss on power failure or crash, acks=all acks=1 acks=0,
     are messages persisted to disk, messages survive a restart, fsync, when is a message safely stored,
-    avoid losing messages, broker crashes before writing, is kill -9 safe, is my data safe when the machine dies]
+    avoid losing messages, broker crashes before writing, is kill -9 safe, is my data safe when the machine dies,
+    is a single node safe]
   when-a-send-fails: [producer retries, send timed out, idempotent producer, enable.idempotence,
     is it safe to retry a send, connection breaks while publishing]
   order: [message ordering guarantee, FIFO, same key in order, messages out of order, gaps in offsets,
@@ -54,7 +55,7 @@ start/guarantees:
   transactions: [atomic write to several topics, read_committed isolation level, publish several messages atomically,
     all or nothing]
   integrity: [checksums, data corruption detection]
-  queues: [queues survive a restart]
+  queues: [queues survive a restart, can two workers get the same job or message]
 
 start/tutorial:
   top: [example application, sample project, walkthrough]
@@ -75,7 +76,8 @@ guides/client:
   consuming: [subscribe to a topic in Node.js, commit offsets manually, auto commit,
     start from the beginning or a timestamp, fromBeginning, read messages from code,
     start at the earliest or latest message, acknowledge in a consumer group, when offsets are committed,
-    where a new consumer starts, consume from multiple topics, async iterator, consumer offset out of range]
+    where a new consumer starts, consume from multiple topics, async iterator, consumer offset out of range,
+    OFFSET_OUT_OF_RANGE]
   handlers: [consume in batches, process messages in parallel, consumer concurrency, handler timeout, eachBatch,
     speed up a consumer, bulk processing, slow or long-running handler]
   retries: [consumer throws an exception, retry topic, dead letter topic for a consumer group,
@@ -209,7 +211,8 @@ guides/actors:
 
 guides/operating-actors:
   calling-an-actor-over-http: [actor REST API, ask an actor with curl]
-  finding-a-stuck-actor: [inspect an actor's state, list actors, debug an actor, hot keys]
+  finding-a-stuck-actor: [inspect an actor's state, list actors, debug an actor, hot keys, actor alarm does not fire,
+    actor does not respond]
   repairing-an-actor: [edit or reset an actor's state]
   erasing-an-actor: [delete an actor, GDPR for actor state]
 
@@ -255,6 +258,7 @@ guides/from-mosquitto:
   top: [migrate from Mosquitto, replace Mosquitto, import mosquitto_passwd password file and ACL file]
   step-1-see-what-would-be-imported: [convert mosquitto.conf]
   what-differs: [differences from Mosquitto]
+  step-3-switch-the-devices: [MQTT client example with a password]
 
 guides/from-rocketmq:
   top: [migrate from RocketMQ, RocketMQ gRPC proxy example]
@@ -278,7 +282,7 @@ guides/connectors:
   topics: [copy or forward messages from one topic to another, route by content, split a topic,
     filter a topic into another topic, re-key messages]
   http: [webhook, push messages to an HTTP endpoint or REST service, HTTP sink, call a URL for each message,
-    webhook signature, authentication headers for a webhook, webhook retries]
+    webhook signature, authentication headers for a webhook, webhook retries, send messages to an external webhook]
   outages-and-dead-letters: [connector target is down, connector errors and retries]
   replays: [backfill a connector, rerun a connector]
   changing-connectors: [add edit or remove a connector]
@@ -313,6 +317,7 @@ guides/production:
   6-connect-the-applications: [SASL_SSL SCRAM client properties, sasl.jaas.config, truststore, bootstrap.servers,
     connect from Java Spring Boot Python or Go with a login]
   checklist: [production checklist, best practices, hardening before go-live]
+  7-verify: [verify that replication works, test failover by stopping a node]
 
 guides/cluster:
   top: [high availability, HA, try a local cluster on a laptop, cluster status, set up replication, redundancy,
@@ -394,7 +399,7 @@ guides/security:
     give a service access to only one topic, who can publish or subscribe, deny access,
     produce-only or consume-only user, MQTT ACL, make a user an admin, view-only access for developers,
     user may read but not write, allow or forbid an action, wildcard or prefix permissions,
-    permissions for a consumer group, remove a permission]
+    permissions for a consumer group, remove a permission, add another administrator, superuser]
   bans: [block an IP address, blacklist, disable or lock out a user, restrict access by IP address]
   changing-a-password-without-an-outage: [change a user's password, rotate credentials]
   a-lost-administrator-password: [forgot the admin password, reset the admin password, locked out]
@@ -409,6 +414,7 @@ guides/single-sign-on:
   top: [SSO, OIDC OpenID Connect login to the web UI]
   providers: [log in with Keycloak Okta Google, Azure AD Entra]
   rights: [map identity provider groups to permissions]
+  logins-and-logouts: [who is logged in to the portal, portal session length]
 
 guides/tls:
   top: [enable TLS or SSL, encryption in transit, encrypt connections, self-signed certificate, HTTPS for the portal,
@@ -556,10 +562,11 @@ reference/configuration:
     configure with environment variables, precedence of flags, validate the config, show the effective config,
     how to configure the broker, YAML settings, env vars, command line flags]
   settings-that-every-installation-decides: [change the data directory, log.dirs, most important settings,
-    set the memory limit, put the data on another disk]
+    set the memory limit, put the data on another disk, change the number of shards]
   live-settings: [change settings at runtime without a restart, dynamic config, reload the config,
     which settings need a restart]
-  listeners: [disable a protocol, turn off MQTT AMQP or RocketMQ, bind one listener to another address]
+  listeners: [disable a protocol, turn off MQTT AMQP or RocketMQ, bind one listener to another address,
+    close an unused protocol's port]
   topic-creation: [disable automatic topic creation, auto.create.topics.enable, default number of partitions,
     stop clients from creating topics, are topics created automatically]
   requests-and-disk-space: [maximum connections]
@@ -626,7 +633,8 @@ reference/admin:
     Kafka UI or AKHQ alternative, RabbitMQ management UI alternative]
   portal: [browse messages in the UI, purge or truncate a topic, delete all messages in a topic,
     count the messages in a topic, list connected clients, kick or disconnect a client, who is connected,
-    clear a topic without deleting it, which client floods the broker, throughput charts, live view of a topic]
+    clear a topic without deleting it, which client floods the broker, throughput charts, live view of a topic,
+    view messages without consuming them]
   repairs: [edit and resend a message]
   api: [REST API, HTTP API, OpenAPI Swagger, publish with curl, send a message without a client library]
   sending-and-reading: [produce and consume over HTTP, REST proxy]
@@ -654,6 +662,7 @@ reference/filters:
 
 reference/queues:
   kafka-share-groups: [KIP-932, queues for Kafka consumers]
+  dead-letters: [how long dead letters are kept, dead letter headers]
 
 reference/kafka-compatibility:
   top: [is it Kafka compatible]
@@ -676,7 +685,7 @@ reference/mqtt:
     MQTT wildcards]
   where-messages-are-stored: [read MQTT messages with a Kafka consumer, MQTT to Kafka topic mapping,
     publish from Kafka to MQTT devices, MQTT message history, MQTT user properties, how long MQTT messages are kept,
-    read sensor data from a backend service]
+    read sensor data from a backend service, MQTT 5 request response topic]
   order: [MQTT message ordering]
   guarantees: [MQTT persistent session, messages for offline devices, clean session, QoS 1 and QoS 2 delivery,
     MQTT messages lost after a reconnect, device reconnects and gets missed messages]

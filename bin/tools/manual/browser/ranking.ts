@@ -3,7 +3,7 @@
  * sections are then weighed by how closely one of their phrases, or their best passage, matches the whole query.
  */
 import MiniSearch, { type Query, type SearchOptions } from 'minisearch';
-import { synonymsOf, termsOf, termsOfWord, WORD, wordsOfQuery } from './words.ts';
+import { synonymsOf, termsOf, termsOfWord, WORD, wordsOf, wordsOfQuery } from './words.ts';
 
 export interface Section {
   /** Relative to the site's root. */
@@ -161,7 +161,9 @@ function bestPassage({ headings, description, phrases, passages }: Section, matc
     shareOf(matches, (word) => Math.max(0, ...terms.map((term) => word.terms.get(term) ?? 0)));
   /** How closely a name equals the query: neither has words that the other lacks. */
   const likeness = (name: string): number => {
-    const words = (name.match(WORD) ?? []).map(termsOfWord).filter((terms) => terms.length > 0);
+    const words = wordsOf(name)
+      .map(termsOfWord)
+      .filter((terms) => terms.length > 0);
     const asked = words.filter(([whole = '']) => matches.some(({ terms }) => terms.has(whole)));
     return shareIn(asked.flat()) * Math.sqrt(asked.length / Math.max(1, words.length));
   };

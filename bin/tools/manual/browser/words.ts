@@ -44,7 +44,7 @@ const SYNONYMS = [
   'restart reboot',
   'start startup boot launch',
   'health healthy',
-  'disable off prevent',
+  'disable off',
   'message event record',
   'job task',
   'consumer subscriber',
@@ -73,7 +73,8 @@ const SYNONYMS = [
   'previous earlier old',
   'poison bad',
   'disaster standby site',
-  'migrate move switch',
+  'migrate move',
+  'amqp rabbitmq',
   'limit maximum max',
   'large big size bigger biggest larger largest huge',
   'increase raise grow',
@@ -100,6 +101,21 @@ const SYNONYMS = [
 export const synonymsOf = (term: string): string[] =>
   SYNONYMS.flatMap((group) => (group.includes(term) ? group.filter((other) => other !== term) : []));
 
+/** Verbs of two words, whose first word alone means something else. */
+const COMPOUNDS = Object.entries({
+  login: /\b(log|logs|logged|logging|sign|signed) in\b/gi,
+  disable: /\b(turn|switch)(s|es|ed)? off\b/gi,
+  enable: /\b(turn|switch)(s|es|ed)? on\b/gi,
+  setup: /\bset(s|ting)? up\b/gi,
+  backup: /\bback(s|ed|ing)? up\b/gi,
+  timeout: /\btime[sd]? out\b/gi,
+  rollback: /\broll(s|ed)? back\b/gi,
+  shutdown: /\bshuts? down\b/gi,
+});
+
+export const wordsOf = (text: string): string[] =>
+  COMPOUNDS.reduce((joined, [word, pattern]) => joined.replace(pattern, word), text).match(WORD) ?? [];
+
 const known = new Map<string, readonly string[]>();
 
 /**
@@ -124,9 +140,9 @@ export function termsOfWord(word: string): readonly string[] {
 export function wordsOfQuery(query: string): string[] {
   const text = query.replace(/\b\d+ ?(ms|seconds?|minutes?|hours?|days?|weeks?|[kmgt]i?b)\b/gi, '');
   const meansWill = /mqtt|last will|will message|^will$/i.test(text);
-  return [...new Set(text.match(WORD))].filter(
+  return [...new Set(wordsOf(text))].filter(
     (word) => termsOfWord(word).length > 0 && (meansWill || !/^will$/i.test(word)),
   );
 }
 
-export const termsOf = (text: string): string[] => (text.match(WORD) ?? []).flatMap(termsOfWord);
+export const termsOf = (text: string): string[] => wordsOf(text).flatMap(termsOfWord);
