@@ -33,7 +33,7 @@ start/getting-started:
 
 start/choosing:
   four-terms: [what is a topic, what is a partition, what is an offset, message key, basic concepts,
-    are messages deleted after reading, read a message more than once, terminology]
+    are messages deleted after reading, read a message more than once, terminology, messages that nobody consumes]
   which-one: [queue versus topic or stream, consumer group versus queue, jobs versus queues,
     pub/sub fan-out to several services, competing consumers, every consumer gets every message,
     more consumers than partitions, two services read the same messages, several independent consumers of one topic,
@@ -130,7 +130,8 @@ guides/jobs:
     third-party API returns 429]
   looking-after-a-queue: [view failed jobs, list or count jobs, cancel a running job, delete a job,
     pause and resume a job queue, get a job by id, job dashboard, Bull Board, why a job failed, stop or abort a job,
-    job error and stack trace, how many jobs are waiting, clear all jobs, see a failed job's error]
+    job error and stack trace, how many jobs are waiting, clear all jobs, see a failed job's error,
+    temporarily stop all workers]
   schedules: [cron job, repeatable recurring job, run a job every night or hour, job scheduler time zone,
     overlapping scheduled jobs, stop a schedule, daily weekly or monthly job, job every Monday morning, periodic task,
     crontab, change or remove a job schedule, run a job at an interval]
@@ -366,7 +367,7 @@ guides/sizing:
   memory: [how much RAM, high memory usage, limit memory, heap size, container OOMKilled,
     how many connections can a node handle, broker uses too much memory, reduce the memory footprint, OOM killer]
   disk-and-network: [how much disk space, estimate storage, network bandwidth, too many open files,
-    ulimit file descriptors EMFILE]
+    ulimit file descriptors EMFILE, which disk type, SSD or NVMe]
   size-of-a-cluster: [how many nodes or brokers]
   a-fleet-of-devices: [how many MQTT clients or IoT devices, reconnect storm]
 
@@ -509,7 +510,8 @@ guides/troubleshooting:
     consumer gets old messages again after a restart]
   a-node-is-down: [a node dies or crashes, broker failure, under-replicated partitions, replica out of sync ISR,
     one server goes offline, bring a node back, one of three nodes crashed, node is unreachable]
-  the-cluster-has-no-quorum: [two of three nodes are down, NotEnoughReplicasException, cluster unavailable, lost quorum]
+  the-cluster-has-no-quorum: [two of three nodes are down, NotEnoughReplicasException, cluster unavailable, lost quorum,
+    NOT_ENOUGH_REPLICAS, NO_QUORUM]
 
 guides/upgrading:
   top: [upgrade to a new version, check which version is running, update the broker, install the latest release]
@@ -517,7 +519,7 @@ guides/upgrading:
     apply a config change to a cluster]
   feature-levels: [mixed versions in a cluster]
   going-back: [downgrade, roll back to the previous version]
-  notes-on-earlier-releases: [release notes, breaking changes]
+  notes-on-earlier-releases: [release notes, breaking changes, what changed in a release, what is new]
   before-you-start: [upgrade clients or brokers first]
   a-single-node: [upgrade a standalone broker]
 
@@ -526,7 +528,8 @@ guides/backup:
   creating-backups: [back up to S3, online hot backup, back up while running, backup destination]
   a-nightly-job: [schedule automatic daily backups, incremental backups, delete old backups, verify a backup,
     check that a backup is valid, backup retention, backup cron, backup size and storage, alert when a backup fails]
-  restoring: [restore a cluster from a backup, restore an older backup, restore onto a new or different cluster]
+  restoring: [restore a cluster from a backup, restore an older backup, restore onto a new or different cluster,
+    restore from S3]
   a-deleted-topic: [restore a single topic]
   encryption: [encrypt backups]
   copying-a-data-folder-instead: [volume snapshot, rsync the data directory]
@@ -548,7 +551,7 @@ guides/mistakes:
 guides/site-loss:
   top: [disaster recovery, DR, replicate to another data center or region, geo-replication, multi-region,
     active-passive standby, RPO, sync or mirror topics between two clusters, second site, data center outage,
-    lose a whole datacenter, data lost when a site goes down]
+    lose a whole datacenter, data lost when a site goes down, copy topics to another cluster]
   rehearse: [disaster recovery drill]
   when-the-primary-is-lost: [fail over to the standby]
   moving-back: [failback]
@@ -583,7 +586,7 @@ reference/configuration:
 
 reference/topic-settings:
   top: [change a topic's config, increase the number of partitions, add partitions, reduce partitions,
-    different settings per topic, edit an existing topic, more partitions for an existing topic]
+    different settings per topic, edit an existing topic, more partitions for an existing topic, too few partitions]
   retention: [how long messages are kept, change retention, default retention period, keep messages forever,
     delete old messages automatically, limit a topic's size, keep until consumed, topic TTL, retention per topic,
     when are messages deleted, expire old data, store messages longer, keep data for a month or a year,
@@ -617,7 +620,7 @@ reference/cli:
   sub: [tail a topic, print messages in the terminal, kafka-console-consumer,
     subscribe to several topics by wildcard or regex, watch messages live, view the contents of a topic,
     print keys and headers, output as JSON]
-  positions: [read the last N messages, read from a time or offset]
+  positions: [read from a time or offset, show the last messages of a topic]
   copying-a-topic: [dump or export messages to a JSON file, rename or clone a topic]
   jobs-and-queue-messages: [list failed jobs from the command line]
   all-commands: [list all topics, describe a topic, delete a topic, list consumer groups, delete a consumer group,

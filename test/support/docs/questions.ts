@@ -64,4 +64,6 @@ export const QUESTIONS: Readonly<Record<string, string>> = {
   'Why is my kafka consumer not getting anything?': 'guides/troubleshooting#messages-seem-to-be-missing',
   'How can I see how many messages are waiting in a queue?': 'guides/troubleshooting#a-queue-is-stuck',
   'can the broker call my REST service when a message arrives': 'guides/connectors#http',
+  'kafka producer gets NOT_ENOUGH_REPLICAS': 'guides/troubleshooting#the-cluster-has-no-quorum',
+  'run a job in 10 minutes': 'guides/jobs#adding-jobs',
 };

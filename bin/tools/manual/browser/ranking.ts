@@ -50,8 +50,8 @@ const PAGE_WEIGHTS: readonly (readonly [RegExp, number])[] = [
 ];
 /** What a section gains if one of its phrases equals the query. */
 const PHRASE_GAIN = 2;
-/** A word that only the running text has is rarely the subject of a question. */
-const INCIDENTAL_WORD = 0.6;
+/** A setting or an error code is usually the subject of its question, and a word that only running text has rarely is. */
+const WORD_WEIGHTS = { identifier: 2.5, subject: 1, incidental: 0.6 };
 const TERM_WEIGHTS = { synonym: 0.8, part: 0.2, prefix: 0.4, misspelt: 0.5 };
 const CANDIDATES_MAX = 80;
 const RESULTS_MAX = 20;
@@ -114,7 +114,9 @@ export async function createSearch(sections: readonly Section[]): Promise<(query
     if (scores.size === 0 && whole.length > 3) add(whole, TERM_WEIGHTS.misspelt, { fuzzy: 0.25, maxFuzzy: 2 });
     // The constant keeps one unusual word from outweighing the rest of a question.
     const rarity = Math.log(1 + sections.length / (120 + (found + scores.size) / 2));
-    return { scores, terms, weight: rarity * (isSubject ? 1 : INCIDENTAL_WORD) };
+    const isIdentifier = found > 0 && parts.length > 0 && !word.includes('-');
+    const kind = isIdentifier ? 'identifier' : isSubject ? 'subject' : 'incidental';
+    return { scores, terms, weight: rarity * WORD_WEIGHTS[kind] };
   }
 
   return (query) => {

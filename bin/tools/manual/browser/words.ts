@@ -136,9 +136,14 @@ export function termsOfWord(word: string): readonly string[] {
   return terms;
 }
 
-/** Leaves out stop words, and amounts such as "7 days", which are the reader's own. "Will" counts only as MQTT's noun. */
+/**
+ * Leaves out stop words, and amounts such as "7 days", which are the reader's own. "In 5 minutes" asks for a delay.
+ * "Will" counts only as MQTT's noun.
+ */
 export function wordsOfQuery(query: string): string[] {
-  const text = query.replace(/\b\d+ ?(ms|seconds?|minutes?|hours?|days?|weeks?|[kmgt]i?b)\b/gi, '');
+  const text = query
+    .replace(/\bin \d+ (second|minute|hour|day)s?\b/gi, 'delayed')
+    .replace(/\b\d+ ?(ms|seconds?|minutes?|hours?|days?|weeks?|[kmgt]i?b)\b/gi, '');
   const meansWill = /mqtt|last will|will message|^will$/i.test(text);
   return [...new Set(wordsOf(text))].filter(
     (word) => termsOfWord(word).length > 0 && (meansWill || !/^will$/i.test(word)),
