@@ -596,7 +596,8 @@ reference/topic-settings:
   records: [compression gzip snappy lz4 zstd, max.message.bytes, LogAppendTime, compress messages, message timestamps]
   compaction: [log compaction, compacted topic, cleanup.policy, tombstone, keep only the latest value per key]
   mqtt-and-amqp: [map an MQTT prefix or AMQP exchange to a topic]
-  retries: [message TTL, message expiration, maximum delivery attempts, retry delay backoff, poison message,
+  retries: [message TTL, message expiration, expiry time of a message,
+    maximum delivery attempts, retry delay backoff, poison message,
     lease or ack timeout, retry after a fixed delay, number of retries, drop stale messages,
     change the dead letter topic's name]
   order-and-pace: [single active consumer, exclusive consumer, maximum unacked messages]
@@ -739,7 +740,7 @@ reference/cluster:
   distance-and-bandwidth: [stretch a cluster over regions or a WAN, latency between nodes]
   changing-the-token: [rotate the cluster secret]
   through-nats-servers: [does it need NATS]
-  partly-broken-nodes: [failure detection time, fenced node]
+  partly-broken-nodes: [failure detection time, fenced node, node is out of service]
 
 reference/capacity:
   when-memory-is-full: [out of memory]
@@ -756,6 +757,8 @@ reference/state:
   top: [what a backup includes, are offsets users and jobs backed up]
 
 reference/symptoms:
+  a-request-times-out: [request timeout error, timed out, service unavailable]
+  a-topic-queue-or-group-does-not-exist: [unknown topic, topic not found, queue not found, group not found]
   tls-fails: [SSL handshake failed, certificate verify failed, PKIX path building failed, unknown certificate authority,
     hostname mismatch, certificate error]
   a-login-or-a-request-is-denied: [authentication failed, SaslAuthenticationException, not authorized,
