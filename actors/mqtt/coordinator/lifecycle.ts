@@ -67,8 +67,9 @@ export class Lifecycle {
   readonly #orphans = new Map<Session, number>();
   readonly #graceEnds: Deadlines<Session>;
   /**
-   * The sessions that were connected when the previous coordinator failed, and have not been since. Their clients may
-   * have the messages before this position, although the packet ids were not logged.
+   * The sessions that were connected when the previous coordinator failed, and are offline. Their clients may have the
+   * messages before this position, although the packet ids were not logged. A connection takes the position over, and
+   * returns it when it ends, because it may not have repeated all those messages.
    */
   readonly #interrupted = new Map<Session, number>();
 
@@ -347,7 +348,8 @@ export class Lifecycle {
   }
 
   #unlink(session: Session): void {
-    const { packetSender } = session.link as Link;
+    const { packetSender, feed } = session.link as Link;
+    if (feed.repeatsBelow > 0) this.#interrupted.set(session, feed.repeatsBelow);
     packetSender.close();
     this.#store.holdSent(session);
     session.link = null;

@@ -195,6 +195,35 @@ for (const filter of ['jobs', '$share/workers/jobs'])
     t.deepEqual(violations, []);
   });
 
+test('repeats keep DUP if the first connection after a crash ends before it has got them all', (t) => {
+  const log = coordinatorOfScope('worker');
+  const violations = simulate(log, function* (run, leader) {
+    const received: string[] = [];
+    const connect = (receiveMaximum: number) =>
+      new Link(
+        run,
+        { clientId: 'worker', clean: false, properties: { sessionExpiryInterval: 600, receiveMaximum } },
+        (packet) => packet.cmd === 'publish' && received.push(`${packet.payload} ${packet.dup}`),
+      );
+    const message = { cmd: 'publish', topic: 'jobs', qos: 1, retain: false, dup: false } as const;
+    const first = connect(10);
+    if (yield* first.accepted()) yield* first.subscribe('jobs', 1);
+    for (const [index, payload] of ['a', 'b'].entries()) first.send({ ...message, payload, messageId: index + 1 });
+    yield* first.connection.expect(() => received.length === 2);
+    // The packet ids are not logged yet.
+    crashCoordinator(leader, log);
+    first.connection.close();
+    yield* run.cluster.sleep(3_000);
+    yield* connect(1).accepted();
+    yield* run.cluster.sleep(500);
+    const third = connect(10);
+    if (yield* third.accepted()) third.send({ ...message, payload: 'c', messageId: 3 });
+    yield* run.cluster.sleep(500);
+    t.deepEqual(received, ['a false', 'b false', 'a true', 'a true', 'b true', 'c false']);
+  });
+  t.deepEqual(violations, []);
+});
+
 test('a sent message outlasts its expiry across a crash of its coordinator', (t) => {
   const log = coordinatorOfScope('valve');
   const violations = simulate(log, function* (run, leader) {
