@@ -1,5 +1,5 @@
 /** Exit codes, and the mapping from thrown errors to an exit code, message and hint. */
-import { CallboardError } from '../client/errors.ts';
+import { CallboardError, NODE_IS_DOWN } from '../client/errors.ts';
 
 export const EXIT = {
   ok: 0,
@@ -102,6 +102,13 @@ function fromClientError(error: CallboardError, server: string): Failure {
   const { code, message, hint } = error;
   switch (code) {
     case 'DISCONNECTED':
+      if (message.includes(NODE_IS_DOWN))
+        return {
+          exitCode: EXIT.unreachable,
+          code,
+          message: `lost the connection during the command: ${NODE_IS_DOWN}`,
+          hint: 'The command may have taken effect. Check that, and repeat it if not; it then uses another node.',
+        };
       return {
         exitCode: EXIT.unreachable,
         code,

@@ -137,3 +137,6 @@ export function toError(thrown: unknown): CallboardError {
   if (isInstance(thrown, CallboardError)) return thrown;
   return new CallboardError('LOCAL_FAILURE', thrownMessage(thrown), { cause: thrown });
 }
+
+/** Why the client has given up a connection that was still open. Other nodes are then running. */
+export const NODE_IS_DOWN = 'the cluster reports the node as down';

@@ -2,6 +2,7 @@
 
 import type { NodeRoute } from '../../requests/cluster.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
+import { NODE_IS_DOWN } from '../errors.ts';
 import { ReconnectingConnection } from './reconnecting-connection.ts';
 import { sameAddress } from './routes.ts';
 import type { Greeting } from './wire.ts';
@@ -68,7 +69,7 @@ export class LeaderConnections {
         continue;
       this.#direct.delete(node);
       // Fails the pending requests as DISCONNECTED, which is retriable, instead of CLOSED.
-      connection.reconnect('the cluster reports the node as down');
+      connection.reconnect(NODE_IS_DOWN);
       connection.close();
     }
     this.#onChange();

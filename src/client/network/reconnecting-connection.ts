@@ -5,7 +5,7 @@
 
 import { formatHostPort } from '../../model/host-port.ts';
 import type { Reply, ReplyOf, Request } from '../../requests/request.ts';
-import { CallboardError, withStackOf } from '../errors.ts';
+import { CallboardError, NODE_IS_DOWN, withStackOf } from '../errors.ts';
 import type { ServerAddress, World } from '../ports.ts';
 import { Reporter } from '../reporter.ts';
 import { Gate, ignore } from '../wait.ts';
@@ -94,7 +94,7 @@ export class ReconnectingConnection implements CallChannel {
     this.#stopWatchingRoutes = options.routes?.onChange((failed) => {
       if (this.#greeting !== null && failed.includes(this.#greeting.node))
         this.#connection?.retire(
-          new CallboardError('DISCONNECTED', 'the cluster reports the node as down'),
+          new CallboardError('DISCONNECTED', NODE_IS_DOWN),
           needsItsResponse,
           options.routes?.nodes.find(({ node }) => node === this.#greeting?.node)?.stopping,
         );

@@ -17,7 +17,7 @@ import { parseDuration, parseServers, parseTopicSettings } from '../../../src/cl
 import { parsePosition } from '../../../src/cli/position.ts';
 import { processConsole } from '../../../src/cli/process.ts';
 import { messageJson, messageLine, plain, show } from '../../../src/cli/record.ts';
-import { CallboardError } from '../../../src/client/errors.ts';
+import { CallboardError, NODE_IS_DOWN } from '../../../src/client/errors.ts';
 import { id, type Timestamp } from '../../../src/model/ids.ts';
 import { BYTE_UNITS, parseQuantity, showBytes, showTime, TIME_UNITS } from '../../../src/model/units.ts';
 import { seedOf } from '../../support/seeds.ts';
@@ -308,4 +308,11 @@ test('JSON input restores any message that JSON output printed', (t) => {
     }),
     { seed: seedOf(1) },
   );
+});
+
+test('the failure of one node during a command is not reported as that of all', (t) => {
+  const { exitCode, message, hint } = toFailure(new CallboardError('DISCONNECTED', NODE_IS_DOWN), 'a:1,b:1,c:1');
+  t.is(exitCode, 3);
+  t.is(message, 'lost the connection during the command: the cluster reports the node as down');
+  t.regex(hint ?? '', /may have taken effect/);
 });
