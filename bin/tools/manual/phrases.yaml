@@ -243,6 +243,7 @@ guides/plugin-logins:
 guides/from-kafka:
   top: [migrate from Kafka, drop-in replacement for Kafka, use existing Kafka clients, import Kafka topics and offsets,
     move from MSK or Confluent, will my Kafka application work unchanged, copy data from an existing Kafka cluster]
+  rehearse-on-one-machine: [kafkajs example program]
   step-4-cut-over: [switch clients from Kafka]
   what-differs: [differences from Kafka, compared to Kafka, JMX]
   moving-in-stages: [migrate gradually from Kafka]
@@ -393,7 +394,7 @@ guides/security:
   top: [enable authentication, create a user, add an account, require a username and password,
     default admin password and credentials, secure the broker, turn on logins, password-protect the portal,
     find the initial admin password, service account for an application, disable anonymous access, default login,
-    admin username]
+    admin username, read-only user for one topic]
   logging-in: [SASL mechanisms, SASL PLAIN SCRAM, authentication methods]
   rights: [ACL, grant permissions on a topic, read-only user, authorization, roles RBAC,
     restrict an MQTT device to its own topics, revoke access, list a user's permissions, make a topic read-only,
