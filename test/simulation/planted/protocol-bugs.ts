@@ -197,8 +197,8 @@ const transactions = caughtBy('transactions', [
   {
     name: 'marker not resent to a new leader',
     file: 'actors/transactions/markers.ts',
-    old: 'this.#context.forget(target.request);',
-    planted: 'if (target.request !== 0) marking.targets.delete(target);',
+    old: 'if (refused === null || this.#isFinal(target, refused)) {',
+    planted: "if (refused === null || refused.code === 'UNAVAILABLE' || this.#isFinal(target, refused)) {",
     why: 'a transaction stays open in a partition whose leader failed',
   },
   {
