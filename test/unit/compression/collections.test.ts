@@ -3,6 +3,7 @@ import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
 import test from 'ava';
+import { collector } from '../../../runtime/threads/collector.ts';
 import { compress } from '../../../src/compression/compression.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { decompressBatches } from '../../../src/node/pool-functions.ts';
@@ -13,6 +14,8 @@ const RECORD = { timestamp: 1, key: 'key', value: new Uint8Array(MIB / 16), head
 for (const codec of ['lz4', 'gzip', 'zstd'] as const)
   test.serial(`the output of ${codec} is freed without full collections`, async (t) => {
     const batch = batchOf([RECORD], { compression: { codec, compress: (bytes) => compress(codec, bytes) } });
+    // Loading the modules may have started an incremental collection. A forced one would finish that first, and count twice.
+    collector()();
     const observer = new PerformanceObserver((list) => {
       for (const entry of list.getEntries()) {
         const { kind, flags } = (entry as unknown as { detail: { kind: number; flags: number } }).detail;
