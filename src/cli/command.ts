@@ -33,12 +33,12 @@ export function globalsOf(
 
 /**
  * Prints `value` as one line of JSON if `json` is set, otherwise prints `text()`. If that text cites the manual, standard
- * error says where the page is, so that standard output does not depend on the installation.
+ * error says where the page is, but only on a terminal, because a script may take any output there for a failure.
  */
 export function print({ console }: CommandContext, json: boolean, value: unknown, text: () => string): void {
   const shown = json ? JSON.stringify(value) : text();
   if (shown !== '') console.output.write(`${printableLines(shown)}\n`);
-  if (!json) for (const file of filesCitedIn(shown)) console.errors.write(`Manual: ${file}\n`);
+  if (!json && console.errors.isTTY) for (const file of filesCitedIn(shown)) console.errors.write(`Manual: ${file}\n`);
 }
 
 /** Commander argument parser for repeatable options. */

@@ -123,10 +123,13 @@ test('a failed start leads to the section that its error cites, or else to the c
   }
 });
 
-test('if the output cites the manual, only standard error says where that is', async (t) => {
-  const console = testConsole();
-  print({ console } as never, false, null, () => 'slow; see docs/guides/slow-disks.md');
+test('if the output cites the manual, only standard error on a terminal says where that is', async (t) => {
+  const [script, console] = [testConsole(), testConsole()];
+  Object.assign(console.errors, { isTTY: true });
+  for (const one of [script, console])
+    print({ console: one } as never, false, null, () => 'slow; see docs/guides/slow-disks.md');
   await until(() => console.err() !== '');
+  t.is(script.err(), '');
   t.is(console.out(), 'slow; see docs/guides/slow-disks.md\n');
   t.is(console.err(), `Manual: ${fileUrlOf('docs/guides/slow-disks.md')}\n`);
 });
