@@ -1,12 +1,27 @@
 /** Steps on connectors and their targets: replays, a message that blocks a partition, and a database that changes. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { until } from '../../until.ts';
 import { type Consumer, consumerNamed, isConnector } from '../consumers.ts';
 import { settle } from '../observe.ts';
+import type { Operator } from '../operator.ts';
 import type { Action } from './action.ts';
 
 const isDatabase = ({ name }: Consumer): boolean => name === 'db';
 /** They reach every partition. */
 const KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
+
+/**
+ * A target that is down accepts the connection and closes it, so any message can be set aside. A redrive then skips
+ * that message if its key has a later version.
+ */
+async function excuseSetAside(operator: Operator, consumer: Consumer): Promise<void> {
+  const { deadLetters } = operator.app.client.admin();
+  const letters = await until(() => deadLetters.list(consumer.deadLetters as string, { limit: 1_000 }), {
+    retryErrors: true,
+  });
+  const ids = letters.map(({ message }) => message.json<{ id?: number } | null>()?.id);
+  operator.mayDrop(consumer, ({ message }) => !message.isSpecial && ids.includes(message.id));
+}
 
 export const CONNECTOR_ACTIONS: readonly Action[] = [
   {
@@ -39,6 +54,7 @@ export const CONNECTOR_ACTIONS: readonly Action[] = [
         api: ['POST', `/connectors/${consumer.name}/set-aside`, {}],
       });
       app.refusalStatus = 422;
+      if (app.conditionOf(consumer).holds.has('unreachable')) await excuseSetAside(operator, consumer);
     },
   },
   {
