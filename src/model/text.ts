@@ -48,3 +48,9 @@ export function fnv1a(text: string): number {
 export function quoteShort(text: string): string {
   return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
 }
+
+/** `String` for parsed JSON or YAML, where a member named `toString` would make `String` itself throw. */
+export function stringOfInput(value: unknown): string {
+  if (Array.isArray(value)) return value.map((item) => stringOfInput(item ?? '')).join();
+  return typeof value === 'object' && value !== null ? '[object Object]' : String(value);
+}

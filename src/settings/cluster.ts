@@ -1,6 +1,8 @@
 /** The `cluster.*` settings, and the node names and id that follow from them. */
+
 import { hostname } from 'node:os';
 import { formatHostPort, parseHostPort } from '../model/host-port.ts';
+import { stringOfInput } from '../model/text.ts';
 import {
   address,
   boolean,
@@ -39,7 +41,7 @@ export const clusterRules = {
   },
   'cluster.name': setting(
     'Subject prefix that separates clusters which share NATS servers.',
-    { allowed: '1 to 64 letters, digits, _ or -', parse: (given) => /^[\w-]{1,64}$/.exec(String(given))?.[0] },
+    { allowed: '1 to 64 letters, digits, _ or -', parse: (given) => /^[\w-]{1,64}$/.exec(stringOfInput(given))?.[0] },
     'callboard',
   ),
   'cluster.token': {

@@ -1,5 +1,8 @@
 /** The building blocks of the settings tables. */
+
 import { parseHostPort } from '../model/host-port.ts';
+import { isRecord } from '../model/json.ts';
+import { stringOfInput } from '../model/text.ts';
 import { checkName, isInternal } from '../model/topic.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity, showBytes, TIME_UNITS, type Units, unitsHelp } from '../model/units.ts';
 
@@ -67,7 +70,7 @@ const words = { true: true, yes: true, on: true, '1': true, false: false, no: fa
 export const boolean: Parser<boolean> = {
   allowed: 'true or false',
   parse: (given) => {
-    const word = String(given).toLowerCase();
+    const word = stringOfInput(given).toLowerCase();
     return Object.hasOwn(words, word) ? words[word as keyof typeof words] : undefined;
   },
 };
@@ -95,7 +98,7 @@ export const address = matchingOrEmpty('a host, host:port', (given) => parseHost
 export function oneOf<const T extends string>(...choices: readonly T[]): Parser<T> {
   return {
     allowed: choices.join(' or '),
-    parse: (given) => choices.find((choice) => choice === String(given).toLowerCase()),
+    parse: (given) => choices.find((choice) => choice === stringOfInput(given).toLowerCase()),
   };
 }
 
@@ -116,7 +119,8 @@ export function list(item: string, check: (item: string) => boolean): Parser<str
   return {
     allowed: `a comma-separated list of ${item}`,
     parse: (given) => {
-      const items = typeof given === 'string' || Array.isArray(given) ? splitList(String(given)) : undefined;
+      const isSequence = Array.isArray(given) && !given.flat(Number.POSITIVE_INFINITY).some(isRecord);
+      const items = typeof given === 'string' || isSequence ? splitList(String(given)) : undefined;
       return items?.every(check) ? items.join() : undefined;
     },
   };

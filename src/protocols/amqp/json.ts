@@ -1,7 +1,7 @@
 /** Converts field tables and message properties to and from JSON, as RabbitMQ's management API does. */
 import type { Arguments, Json } from '../../model/amqp/management.ts';
 import type { RecordHeader } from '../../model/record.ts';
-import { utf8Bytes } from '../../model/text.ts';
+import { stringOfInput, utf8Bytes } from '../../model/text.ts';
 import { TTL_MS_MAX } from './arguments.ts';
 import { AmqpError } from './errors.ts';
 import { decodeName } from './names.ts';
@@ -90,7 +90,7 @@ export function propertiesFromJson(given: Arguments): RecordHeader[] {
     const value = given[name] ?? null;
     if (value === null) continue;
     flags |= 0x8000 >> index;
-    const number = /^\d{1,15}$/.test(String(value)) ? Number(value) : Number.NaN;
+    const number = /^\d{1,15}$/.test(stringOfInput(value)) ? Number(value) : Number.NaN;
     if (name === 'expiration' && !(number <= TTL_MS_MAX))
       throw invalid(`invalid expiration: must be 0 to ${TTL_MS_MAX} ms`);
     if (kind === 'text' && typeof value !== 'object') writer.shortstr(checkShort(name, String(value)));

@@ -1,5 +1,7 @@
 /** Parses an Avro schema (specification 1.12) into linked types, and into a form that is the same for all its spellings. */
+
 import { decimalOf, ExactNumber, isRecord, parseExact } from '../../model/json.ts';
+import { stringOfInput } from '../../model/text.ts';
 import type { LogicalType } from '../../model/values/layout.ts';
 import type { SchemaSource } from './format.ts';
 
@@ -117,7 +119,10 @@ class Parser {
 
   #named(json: Attributes, outerNamespace: string): Parsed {
     if (typeof json.name !== 'string') throw new Error(`the name of a ${json.type} is ${quote(json.name)}`);
-    const name = qualify(json.name, json.namespace === undefined ? outerNamespace : String(json.namespace ?? ''));
+    const name = qualify(
+      json.name,
+      json.namespace === undefined ? outerNamespace : stringOfInput(json.namespace ?? ''),
+    );
     // Java's parser did not check namespaces before 1.12, so schemas with a hyphen there are common.
     checkName(name.split('.').at(-1), `the last part of the name ${name}`);
     if (this.types.has(name)) throw new Error(`duplicate type name: ${name}`);
@@ -155,7 +160,7 @@ class Parser {
   /** Adds the field to the record, and returns its canonical form. */
   #field(record: AvroRecord, json: Attributes, namespace: string): unknown {
     const name = checkName(json.name, `the name of a field of ${record.name}`);
-    const order = String(json.order ?? 'ascending').toLowerCase();
+    const order = stringOfInput(json.order ?? 'ascending').toLowerCase();
     if (!['ascending', 'descending', 'ignore'].includes(order))
       throw new Error(
         `the order of ${record.name}.${name} is ${quote(order)}; expected ascending, descending or ignore`,

@@ -3,9 +3,11 @@
  * annotations and unknown keywords. Validation and the compatibility check both use it, so they agree on what a schema
  * means. References resolve only within the registry, never over the network.
  */
+
 import { createRequire } from 'node:module';
 import { unescape as decodePercents } from 'node:querystring';
 import { ExactNumber, isRecord, parseExact } from '../../model/json.ts';
+import { stringOfInput } from '../../model/text.ts';
 import type { SchemaSource } from './format.ts';
 import { compareNumbers, isMultiple, isNumber, type JsonNumber, textOf } from './json-numbers.ts';
 import { compilePattern } from './json-pattern.ts';
@@ -140,7 +142,7 @@ class Linker {
   #index(json: unknown, outer: Scope): void {
     if (Array.isArray(json)) for (const item of json) this.#index(item, outer);
     if (!isObject(json)) return;
-    const draft = Number(/draft[-/](\d+)/.exec(String(json.$schema))?.[1] ?? outer.draft);
+    const draft = Number(/draft[-/](\d+)/.exec(stringOfInput(json.$schema))?.[1] ?? outer.draft);
     const id = draft <= 4 ? (json.id ?? json.$id) : json.$id;
     const [base, fragment] = isText(id) ? resolve(id, outer.base) : [outer.base, ''];
     if (!this.#targets.has(base)) this.#targets.set(base, json);

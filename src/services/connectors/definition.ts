@@ -6,7 +6,7 @@ import { isRecord } from '../../model/json.ts';
 import { didYouMean } from '../../model/nearest.ts';
 import { HIDDEN } from '../../model/printable.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
-import { quoteShort } from '../../model/text.ts';
+import { quoteShort, stringOfInput } from '../../model/text.ts';
 import { oneOf, type Parser, text, time } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { type OptionTable, optional, required, type SinkKind, type SourceKind, topicName } from './kind.ts';
@@ -62,7 +62,7 @@ const patterns: Parser<string[]> = {
 const backoff: Parser<string> = {
   allowed: 'a delay such as 5s, a range such as 100ms..30s, or a list such as 1s,5s,1min, with no delay under 10 ms',
   parse: (given) => {
-    const parsed = parseBackoff(String(given));
+    const parsed = parseBackoff(stringOfInput(given));
     const isValid = parsed && mergeQueueSettings(undefined, { backoff: parsed }, false).ok;
     return isValid && !/(^|[.,])(0[a-z]*|\dms)($|[.,])/.test(String(given)) ? String(given) : undefined;
   },
@@ -208,7 +208,8 @@ const isBare = (value: unknown): boolean => value === null || value === '';
 function mayBeSecret(table: OptionTable, given: Members, name: string, isMisspelt: boolean): boolean {
   const names = Object.keys(given);
   const isSecretText = (one = ''): boolean => table[one]?.isSecret === true && !isRecord(given[one]);
-  if (isBare(given[name])) return names.some((one) => table[one]?.isSecret || String(given[one]).includes('://'));
+  if (isBare(given[name]))
+    return names.some((one) => table[one]?.isSecret || stringOfInput(given[one]).includes('://'));
   return !isMisspelt && isSecretText(names.slice(0, names.indexOf(name)).findLast((one) => Object.hasOwn(table, one)));
 }
 

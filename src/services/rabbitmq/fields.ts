@@ -1,4 +1,5 @@
 /** Reads RabbitMQ's JSON objects, as they appear in request bodies and in definitions. Tools send numbers and flags as text too. */
+
 import {
   type AmqpChange,
   type Arguments,
@@ -8,6 +9,7 @@ import {
   type VhostRecord,
 } from '../../model/amqp/management.ts';
 import { parseForeignHash } from '../../model/password-hash.ts';
+import { stringOfInput } from '../../model/text.ts';
 import { badRequest } from './errors.ts';
 import { isPattern } from './patterns.ts';
 import type { Permission } from './rules.ts';
@@ -35,7 +37,7 @@ export class Fields {
   }
 
   flag(name: string, byDefault: boolean): boolean {
-    const value = String(this.#given[name] ?? byDefault).toLowerCase();
+    const value = stringOfInput(this.#given[name] ?? byDefault).toLowerCase();
     return value === 'true' || value === 'false' ? value === 'true' : this.#refuse(name, 'true or false');
   }
 

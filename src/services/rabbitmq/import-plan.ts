@@ -1,4 +1,5 @@
 /** Reads a RabbitMQ definitions file, and decides without a broker what can be taken over. */
+
 import {
   type AmqpChange,
   isVhostName,
@@ -6,6 +7,7 @@ import {
   VHOST_RULE,
   type VhostRecord,
 } from '../../model/amqp/management.ts';
+import { stringOfInput } from '../../model/text.ts';
 import { checkSupported, exchangeArguments, queueArguments } from '../../protocols/amqp/arguments.ts';
 import { AmqpError } from '../../protocols/amqp/errors.ts';
 import { tableFromJson } from '../../protocols/amqp/json.ts';
@@ -147,7 +149,7 @@ class Planner {
   #vhost(entry: Fields, at: string): void {
     if (!isVhostName(entry.text('name'))) throw badRequest(VHOST_RULE);
     this.vhosts.set(entry.text('name'), vhostOf(entry));
-    if (String(entry.table('metadata').protected_from_deletion) === 'true')
+    if (stringOfInput(entry.table('metadata').protected_from_deletion) === 'true')
       this.notes.push({ at, message: 'its protection from deletion is left out, so an administrator can delete it' });
   }
 

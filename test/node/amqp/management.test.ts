@@ -49,7 +49,7 @@ test('messages are published, counted, peeked at, taken and purged', async (t) =
   const { vhost, channel } = await newHost(t);
   const queue = `/queues/${vhost}/q`;
   await channel.assertQueue('q', { arguments: { 'x-queue-type': 'quorum', 'x-delivery-limit': 1 } });
-  const properties = { content_type: 'text/plain', priority: 2, headers: { nested: { n: 1 } } };
+  const properties = { content_type: 'text/plain', priority: 2, headers: { nested: { n: 1 }, toString: 'a' } };
   const publish = (routing_key: string, payload: string, payload_encoding = 'string') =>
     api(`POST /exchanges/${vhost}/amq.default/publish`, { routing_key, payload, payload_encoding, properties });
   t.deepEqual([await publish('q', 'grüß'), await publish('none', '')], [{ routed: true }, { routed: false }]);

@@ -170,6 +170,7 @@ test('any value in any field gives a plan or a refusal', (t) => {
       return error instanceof ManagementError;
     }
   };
+  t.true(sections.every((make) => answers(make, { toString: [] }) && answers(make, [{ toString: [] }])));
   t.notThrows(() =>
     fc.assert(fc.property(fc.constantFrom(...sections), fc.jsonValue(), answers), { seed: seedOf(1), numRuns: 3_000 }),
   );

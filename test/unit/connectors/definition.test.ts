@@ -57,6 +57,8 @@ const INVALID: readonly (readonly [unknown, RegExp])[] = [
   [{ from, to: { mqtt: { url: 'mqtts://localhost', caFile: 'nope.pem' } } }, /caFile: cannot read nope\.pem/],
   [{ from, to: { amqp: { url: 'amqps://localhost', queue: 'q', caFile: 'nope.pem' } } }, /caFile: cannot read/],
   [http({ headers: { 'Content-Length': 1 } }), /cannot set content-length/],
+  [http({ refusedStatuses: [{ toString: 1 }] }), /refusedStatuses: .*status codes/],
+  [{ ...rule('in', 'out'), backoff: { toString: 1 } }, /backoff: .*a delay/],
   [http({ format: 'single', batchMax: 2 }), /does not apply/],
   [http({ batchMax: '${TOKEN}' }), /it is "\$\{TOKEN\}"$/],
 ];

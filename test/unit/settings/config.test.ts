@@ -165,6 +165,11 @@ test('an empty section is ignored', (t) => {
   t.is(problemsOf(() => resolveSettings(file('nativ:\n')))[0]?.key, 'nativ');
 });
 
+test('a setting that takes no map refuses one, also in a list and with a member named toString', (t) => {
+  for (const key of settingKeys.filter((one) => rules[one].parse({}) === undefined))
+    for (const given of [{ toString: 1 }, [{ toString: 1 }]]) t.is(rules[key].parse(given), undefined, key);
+});
+
 test('a file that is not a map of settings is rejected with a line number', (t) => {
   t.is(problemsOf(() => resolveSettings(file('data: a\ndata: b\n')))[0]?.where, 'callboard.yaml:2');
   t.is(problemsOf(() => resolveSettings(file('data: a\nnative: {port: \n')))[0]?.where.split(':')[0], 'callboard.yaml');

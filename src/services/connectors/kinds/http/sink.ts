@@ -1,6 +1,8 @@
 /** Sends records to a web server, at least once. */
+
 import { isRecord } from '../../../../model/json.ts';
 import { KIB, MIB } from '../../../../model/limits.ts';
+import { stringOfInput } from '../../../../model/text.ts';
 import {
   boolean,
   bytes,
@@ -36,7 +38,7 @@ const headers: Parser<Readonly<Record<string, string>>> = {
 const statuses: Parser<readonly number[]> = {
   allowed: 'a list of status codes from 400 to 599',
   parse: (given) => {
-    const codes = splitList(String(given)).map((code) => integer(400, 599).parse(code));
+    const codes = splitList(stringOfInput(given)).map((code) => integer(400, 599).parse(code));
     return codes.includes(undefined) ? undefined : (codes as number[]);
   },
 };
