@@ -308,7 +308,8 @@ test.serial('too many keys hold back formerKeys: delete, and are a problem in th
     await admin.resumeConnector(name);
   }
   await producer.send({ topic: 'in', key: 'k', value: '{"id":1}' });
-  const strict = await status('strict', ({ problems, written }) => written + problems.length);
+  // On a busy machine, the connector is stalled for a while as it loads its keys.
+  const strict = await status('strict', ({ state, written }) => written > 0 || state === 'retrying');
   t.like(strict, { state: 'retrying', written: 0, deadLetters: 0 });
   t.regex(strict.problems.join(), /128 MiB.*plugin\.memory/);
   t.regex((await status('lenient', ({ written }) => written)).problems.join(), /former keys.*plugin\.memory/);
