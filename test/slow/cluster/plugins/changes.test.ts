@@ -99,5 +99,6 @@ test.serial('if the coordinator dies during a change, the other nodes return to 
   await until(async () =>
     (await versions().catch(() => ['node 1 still counts as live'])).every((text) => text.startsWith('running')),
   );
-  t.deepEqual(await versions(), ['running next', 'running next']);
+  const errors = async () => (await admin.listPlugins()).map(({ lastError }) => lastError).join('; ');
+  t.deepEqual(await versions(), ['running next', 'running next'], await errors());
 });
