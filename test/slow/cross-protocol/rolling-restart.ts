@@ -10,9 +10,6 @@
  * rebalance. `TEST_SHARDS=3` gives each node three shards.
  *
  * The run fails if a message is lost, repeated or reordered, or if a client sees an error or a pause of more than 15 s.
- *
- * As an exception, an MQTT, AMQP or RocketMQ client of the restarting node may see errors, pauses, repeats and
- * reordering, but no loss.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
