@@ -5,7 +5,7 @@ import { Lazy } from './lazy.ts';
 
 const APP_PATHS = /^\/(api|assets|docs|registry)(\/|\?|$)|^\/(\?|$)/;
 
-/** The pause between measurements of the apps, which each of their partitions extends by a millisecond. */
+/** The interval between measurements of the apps, which each of their partitions extends by a millisecond. */
 const APP_LIMITS_MS = 1_000;
 
 /** What a server passes requests to. */
@@ -71,6 +71,7 @@ export class AdminServices {
 
   async #limitApps(): Promise<void> {
     const host = this.#host;
+    const startedAt = performance.now();
     let partitions = 0;
     try {
       if (host.isController()) {
@@ -86,7 +87,8 @@ export class AdminServices {
       if (!this.#stopping.signal.aborted)
         host.logger.warn({ error: String(error) }, 'failed to measure the apps; retrying');
     }
-    this.#limitAppsAfter(APP_LIMITS_MS + partitions);
+    // The time that a busy node took counts towards the pause, because both add to the margin beyond a limit.
+    this.#limitAppsAfter(Math.max(0, startedAt + APP_LIMITS_MS - performance.now()) + partitions);
   }
 
   async #runAlerts(): Promise<void> {

@@ -1,4 +1,5 @@
 /** Reads the apps' documents, and marks the apps that have reached their limit on stored bytes. */
+import { CallboardError } from '../../../client/errors.ts';
 import { APP_DOCUMENTS, type AppRecord, appKey } from '../../../model/app.ts';
 import {
   type AppUsage,
@@ -14,6 +15,11 @@ export interface StoredApp {
   readonly record: AppRecord;
   readonly version: number;
   readonly mark: StoredBytes | undefined;
+}
+
+interface MeasuredApp {
+  readonly app: StoredApp;
+  readonly usage: AppUsage;
 }
 
 export const readApps = async (broker: Broker): Promise<Map<string, StoredApp>> =>
@@ -58,6 +64,25 @@ export function markWrites({ record, version, mark }: StoredApp, usage: AppUsage
   ];
 }
 
+/** Returns false, and writes nothing, if one of the apps was changed during the measurement. */
+async function writeMarks(broker: Broker, measured: readonly MeasuredApp[]): Promise<boolean> {
+  try {
+    await broker.writeDocuments(
+      APP_DOCUMENTS,
+      measured.flatMap(({ app, usage }) => markWrites(app, usage)),
+    );
+  } catch (error) {
+    if (error instanceof CallboardError && error.code === 'VERSION_CONFLICT') return false;
+    throw error;
+  }
+  for (const { app, usage } of measured) {
+    const { name, storedBytesMax } = app.record;
+    if (reachesLimit(app.record, usage.storedBytes))
+      broker.host.logger.warn({ app: name, storedBytesMax }, 'an app has reached its limit; refusing new messages');
+  }
+  return true;
+}
+
 /** Runs on the controller. Returns the number of partitions that it has measured. */
 export async function enforceStorageLimits(broker: Broker): Promise<number> {
   const apps = [...(await readApps(broker)).values()].filter(({ record }) => record.storedBytesMax !== null);
@@ -66,14 +91,12 @@ export async function enforceStorageLimits(broker: Broker): Promise<number> {
     apps.map(({ record }) => record.name),
     true,
   );
-  for (const [index, app] of apps.entries()) {
-    const measured = usage[index] as AppUsage;
-    const writes = markWrites(app, measured);
-    if (writes.length === 0) continue;
-    await broker.writeDocuments(APP_DOCUMENTS, writes);
-    const { name, storedBytesMax } = app.record;
-    if (reachesLimit(app.record, measured.storedBytes))
-      broker.host.logger.warn({ app: name, storedBytesMax }, 'an app has reached its limit; refusing new messages');
-  }
+  const changed = apps
+    .map((app, index): MeasuredApp => ({ app, usage: usage[index] as AppUsage }))
+    .filter(({ app, usage }) => markWrites(app, usage).length > 0);
+  // All marks are one change, because the apps go on storing during each commit.
+  if (changed.length > 0 && !(await writeMarks(broker, changed)))
+    // An app that was changed in the meantime waits for the next measurement, and must not hold up the others.
+    for (const one of changed) await writeMarks(broker, [one]);
   return usage.reduce((sum, { partitions }) => sum + partitions, 0);
 }
