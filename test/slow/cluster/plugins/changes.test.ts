@@ -21,7 +21,7 @@ function deploy(version: string, start = '', nodes = NODES): void {
       `import version from './version.ts';
       export default { name: 'tag', deadlineMs: 60000, options: { additionalProperties: true },
         async start({ self, options, send, nodes }) { if (self.node === options.failsOn) throw new Error('no key'); ${start} },
-        onEvent({ topic }, { self }) { if (topic === 'crash' && self.node === 2) process.exit(1); },
+        onEvent({ type, topic }, { self }) { if (type === 'topicCreated' && topic === 'crash' && self.node === 2) process.exit(1); },
         intercept: { topics: version, handle() {} },
         consume: { topics: version + '-in', handle: (_, { publish }) => publish({ topic: 'out', key: 'k', value: version }) } };`,
     );
