@@ -15,6 +15,11 @@ import type { Scenario, ScenarioContext } from './stage.ts';
 import { everyTool } from './tools.ts';
 
 const PLAIN = { partition: 0, codec: 'none', acks: -1, idempotent: false } as const;
+/**
+ * For the first write to a topic, if its order is checked. A leader that has not learned of the new topic yet refuses a
+ * batch, and without idempotence the next batch can then overtake its retry.
+ */
+const FIRST = { ...PLAIN, idempotent: true } as const;
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'];
 const REASON_MAX = 500;
 
@@ -31,7 +36,7 @@ async function codecs({ start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   for (const codec of CODECS) {
     const messages = sampleMessages();
-    await driver.ask('produce', { ...PLAIN, topic: `${topic}-${codec}`, codec, messages });
+    await driver.ask('produce', { ...FIRST, topic: `${topic}-${codec}`, codec, messages });
     isSame(await driver.ask('read', all(`${topic}-${codec}`, messages.length)), stored(messages), codec);
   }
 }
@@ -39,8 +44,9 @@ async function codecs({ start, topic }: ScenarioContext): Promise<void> {
 async function acks({ start, topic }: ScenarioContext): Promise<void> {
   const driver = start();
   const messages = sampleMessages();
+  await driver.ask('produce', { ...FIRST, topic, messages });
   for (const many of [-1, 1, 0]) await driver.ask('produce', { ...PLAIN, topic, acks: many, messages });
-  isSame(await driver.ask('read', all(topic, 150)), stored([...messages, ...messages, ...messages]));
+  isSame(await driver.ask('read', all(topic, 200)), stored([...messages, ...messages, ...messages, ...messages]));
 }
 
 /** Kills a node twice while a producer runs. Every acknowledged record must be stored once, in order. */
@@ -277,7 +283,7 @@ export const readBy = (name: string, reader: () => Client): Scenario => ({
     const [from, to] = [start(), start(reader())];
     for (const codec of ['none', 'zstd', 'snappy']) {
       const messages = sampleMessages();
-      await from.ask('produce', { ...PLAIN, topic: `${topic}-${codec}`, codec, messages });
+      await from.ask('produce', { ...FIRST, topic: `${topic}-${codec}`, codec, messages });
       isSame(await to.ask('read', all(`${topic}-${codec}`, messages.length)), stored(messages), codec);
     }
   },
