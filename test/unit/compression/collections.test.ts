@@ -1,13 +1,16 @@
 /** The garbage collections that a pool thread forces while it decompresses batches. */
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { getHeapStatistics } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import test from 'ava';
 import { collector } from '../../../runtime/threads/collector.ts';
 import { compress } from '../../../src/compression/compression.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { decompressBatches } from '../../../src/node/pool-functions.ts';
 import { batchOf } from '../../support/batches.ts';
+
+// V8 starts incremental marking at times of its own. Buffers that it has marked outlive a minor collection, and rightly get a full one.
+setFlagsFromString('--no-incremental-marking');
 
 const RECORD = { timestamp: 1, key: 'key', value: new Uint8Array(MIB / 16), headers: [] };
 
