@@ -95,6 +95,8 @@ export const FEATURES = {
   retiredVhosts: { title: 'the release of deleted virtual hosts', level: 10, format: 10, marker: '10/retired-vhosts' },
   /** Named and repeating alarms, request ids, changes by operators, messages held by position, and last failures. */
   actorRecords: { title: 'this feature of keyed actors', level: 10, format: 10, marker: '10/actor-records' },
+  /** An earlier release would ignore the fields with which nodes ask each other to keep messages. */
+  safeDefaults: { title: 'this way to keep messages', level: 11 },
 } as const satisfies Record<string, Row>;
 
 export type Feature = keyof typeof FEATURES;
