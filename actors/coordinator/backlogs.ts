@@ -36,6 +36,7 @@ export function groupBacklogs(groups: Groups, known: Topics, components: Compone
     if (popGroups.has(name)) continue;
     const group = groups.get(name);
     const owner = components.ownerOfGroup(name);
+    if (owner === undefined && query.isWorkOnly) continue;
     const read = owner
       ? new Set(query.topics.flatMap((topic) => (consumesTopic(owner, topic.name) ? topic.id : [])))
       : subscribedBy(name, group);

@@ -20,7 +20,7 @@ import type { TransactionsResponse } from '../transactions/contract.ts';
 import type { CoordinatorRequest, CoordinatorResponse, OffsetsTopicRequest } from './contract.ts';
 import { GroupCalls, type GroupRules } from './group-calls.ts';
 import { OffsetsTopic } from './offsets-topic.ts';
-import { lowestNeeded } from './retention.ts';
+import { retentionNeeds } from './retention.ts';
 import { GroupTopics } from './topics.ts';
 
 /** Messages to self. `tick`: check deadlines. `expire`: expire offsets. */
@@ -230,10 +230,10 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
     }
     const { offsetRetentionMs: keptMs } = this.#init;
     const expiredAt = this.#context.time.expiryTime(keptMs) - keptMs;
-    const lowest = lowestNeeded(this.#calls, this.#partition, { ...query, identity }, expiredAt);
+    const needs = retentionNeeds(this.#calls, this.#partition, { ...query, identity }, expiredAt);
     this.#log.whenConfirmed((failure) => {
       if (failure === null)
-        this.#context.reply(from, { type: 'retentionAnswer', request, lowest } satisfies RetentionAnswer);
+        this.#context.reply(from, { type: 'retentionAnswer', request, ...needs } satisfies RetentionAnswer);
     });
   }
 

@@ -1,35 +1,46 @@
-/** Finds the lowest offset of a partition that the coordinator's groups need, for a topic with `keepUnconsumed`. */
+/** Tells a partition which of its records the coordinator's groups and components still need. */
+
 import { foreignConsumers } from '../../src/core/access/foreign-consumers.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import { isWanted } from '../../src/core/group/offsets/component-offsets.ts';
 import { partitionKey } from '../../src/core/group/partition-sets.ts';
 import { componentsOf } from '../../src/model/components.ts';
+import { HOLDERS_MAX, type Holder } from '../../src/model/holders.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
-import type { RetentionQuery } from '../queue-coordinator/contract.ts';
+import type { RetentionAnswer, RetentionQuery } from '../queue-coordinator/contract.ts';
 import type { GroupCalls } from './group-calls.ts';
 
 /** @param expiredAt the latest time that is older than the retention of offsets, in Unix ms. */
-export function lowestNeeded(
+export function retentionNeeds(
   { groups, metadata, security }: Pick<GroupCalls, 'groups' | 'metadata' | 'security'>,
   coordinator: PartitionId,
   query: RetentionQuery & { readonly identity: PartitionIdentity },
   expiredAt: number,
-): number {
+): Pick<RetentionAnswer, 'lowest' | 'holders' | 'lost'> {
   const { identity, guestsDropBefore = 0 } = query;
   const key = partitionKey(identity.topic, identity.index);
   const topic = metadata.topic(identity.topic);
   const foreign = foreignConsumers(metadata.documents, security.policy, topic);
   const components = componentsOf(metadata.documents);
   const popGroups = new Set(query.popGroups);
+  const holders: Holder[] = [];
   let lowest = query.end;
+  let lost = 0;
   const hold = (name: string, offset: number): void => {
+    const component = components.declaredFor(name);
+    if (component === undefined && query.isWorkOnly) return;
+    lost += Math.max(0, query.end - Math.max(offset, query.begin));
     const creator = groups.creators.of(name);
     const creators = creator ? [creator.user] : [];
     if (foreign?.revoked.hasGroup(name, creators)) return;
     const isDropped = offset < guestsDropBefore && foreign?.guests.hasGroup(name, creators);
     lowest = Math.min(lowest, Math.max(isDropped ? guestsDropBefore : offset, query.dropBefore));
+    if (offset < query.before && holders.length < HOLDERS_MAX)
+      holders.push(
+        component && !component.isRemoved ? { kind: component.kind, name: component.name } : { kind: 'group', name },
+      );
   };
   for (const { name, offsets } of groups.all()) {
     const committed = offsets.get(key);
@@ -43,5 +54,5 @@ export function lowestNeeded(
   if (topic !== undefined && !isReadOnly(topic.mirror))
     for (const { group } of components.readersOf(topic.name))
       if (coordinatorOf(group) === coordinator && !groups.get(group)?.offsets.has(key)) hold(group, query.begin);
-  return lowest;
+  return query.countsLosses ? { lowest, lost } : { lowest, holders };
 }

@@ -43,6 +43,11 @@ export const queueCounters = [
     kind: 'counter',
     help: 'Bytes of records and key indexes that were read to find messages and jobs.',
   },
+  {
+    name: 'unfinished_messages_discarded',
+    kind: 'counter',
+    help: 'Unfinished messages that retention, or the time to live or length limit of a native queue, has discarded.',
+  },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {
     name: 'queue_order_timeouts',

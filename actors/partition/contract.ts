@@ -8,6 +8,7 @@ import type { Expiry } from '../../src/core/log/partition/retention.ts';
 import type { Aborted } from '../../src/core/log/producers/transactions.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import type { Holder } from '../../src/model/holders.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { holdsPayloads } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../src/model/limits.ts';
@@ -254,6 +255,8 @@ export type PartitionResponse =
       /** Where the last segment begins. Compaction has not read the records from there on. */
       readonly activeFrom?: number;
       readonly expiry?: Expiry;
+      /** Some of the consumers for which retention is waiting. */
+      readonly holders?: readonly Holder[];
       readonly hasMarkers?: boolean;
       /** Reported by the leader in a cluster. */
       readonly replicas?: readonly ReplicaProgress[] | undefined;

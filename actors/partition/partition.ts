@@ -189,9 +189,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
         this.#parts?.appends.verified(message);
         break;
       case 'retentionAnswer':
-        if (this.#state !== 'ready') break;
-        this.#parts?.maintenance.unconsumed?.answered(message);
-        this.#parts?.maintenance.erasure?.queries.answered(message);
+        if (this.#state === 'ready') this.#parts?.maintenance.answered(message);
         break;
       case 'reclaim':
         if (this.#state === 'ready') this.#parts?.maintenance.reclaim(message.forApp);
@@ -308,6 +306,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     emit('topic_enqueued_messages', labels, appends.enqueued.messages);
     emit('topic_enqueued_bytes', labels, appends.enqueued.bytes);
     emit('topic_stored_bytes', labels, readableBytes(log));
+    this.#parts.maintenance.metrics(emit, this.#identity.topic);
     this.#remote?.metrics(emit);
   }
 

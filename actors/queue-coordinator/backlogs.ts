@@ -17,6 +17,7 @@ import {
   type OffsetSpan,
 } from '../../src/model/dependents.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import { isShareGroup } from '../../src/model/holders.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { hasOutcomeName, listsResults } from '../../src/model/kept-jobs.ts';
 import { deadLetterTopicOf, definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
@@ -32,6 +33,14 @@ const VISITS_PER_STEP = 4_000;
 const DECODED_MAX = 200_000;
 
 const RETAINED_QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RETAINED_SCOPE };
+
+/** Share groups and RocketMQ's POP groups are queues too, but their users expect retention to apply. */
+export const followsRetention = ({ client }: Queues, { ref, settings, extension }: Queue): boolean =>
+  extension === undefined && (isPopQueue(ref, settings) || isShareGroup(client.metadata.documents, ref.name));
+
+/** How many messages of a span a queue has not finished. */
+export const unfinishedIn = (engine: Queues, queue: Queue, span: OffsetSpan): number =>
+  new BacklogCount(engine, { topics: [], spans: [span], isWhole: false }, new Set()).count(queue);
 
 /** Waits until the records that were committed before the query are routed to their queues. */
 export function queueBacklogs(
@@ -78,7 +87,7 @@ class BacklogCount {
     this.#spans = new Map(query.spans.map((span) => [span.log, span]));
     this.#names = new Map(query.topics.map(({ id, name }) => [id, name]));
     const { state, client } = engine;
-    for (const [topic, ofTopic] of state.followers) {
+    for (const [topic, ofTopic] of query.isWhole ? state.followers : []) {
       if (this.#names.has(topic)) continue;
       const hasRecords = client.topics.get(topic)?.partitions.some((log) => state.routed.get(log) !== 0);
       for (const follower of hasRecords ? ofTopic : []) this.#mixed.add(follower);
@@ -110,13 +119,14 @@ class BacklogCount {
       const { ref, extension, settings } = queue;
       if (queue.remains !== undefined || queue.isDormant || (extension !== undefined && !visited.has(extension)))
         continue;
+      if (this.#query.isWorkOnly && followsRetention(this.#engine, queue)) continue;
       if (extension === undefined) {
         const dependent = this.#native(queue);
         if (dependent !== null) natives.push(dependent);
         if (dependent !== null && isPopQueue(ref, settings)) popGroups.push(ref.name);
         continue;
       }
-      const unconsumed = queue.window.length === 0 ? 0 : this.#count(queue);
+      const unconsumed = queue.window.length === 0 ? 0 : this.count(queue);
       if (extension !== MQTT_EXTENSION) {
         const isReader = unconsumed > 0 || topicNames.has(extensions.get(extension)?.topicOf?.(queue) ?? '');
         if (isReader) amqp.push({ kind: 'amqp queue', name: ref.name, unconsumed });
@@ -169,19 +179,19 @@ class BacklogCount {
   #native(queue: Queue): Dependent | null {
     const { ref, id } = queue;
     if (!('topic' in ref)) {
-      const unconsumed = this.#count(queue);
+      const unconsumed = this.count(queue);
       return unconsumed > 0 || this.#followers.has(id) ? { kind: 'queue', name: ref.name, unconsumed } : null;
     }
     const topic = this.#names.get(ref.topic);
     if (topic === undefined || listsResults(this.#engine.client.metadata.documents, ref, topic)) return null;
     const suffix = deadLetterTopicOf('');
-    const unconsumed = this.#count(queue);
+    const unconsumed = this.count(queue);
     return hasOutcomeName(ref, topic) && topic.endsWith(suffix)
       ? { kind: 'dead letters', name: topic.slice(0, -suffix.length), unconsumed }
       : { kind: 'queue', name: ref.name, unconsumed };
   }
 
-  #count({ window, extension, id }: Queue): number {
+  count({ window, extension, id }: Queue): number {
     const { backlog } = window;
     const isAllInSpans = this.#hasAllInSpans(extension ?? id);
     let count = 0;

@@ -7,6 +7,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Holders } from '../../src/model/erasure.ts';
 import type { Fault } from '../../src/model/faults.ts';
+import type { Holder } from '../../src/model/holders.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery, PartitionQueueRef, QueueSettings } from '../../src/model/queue.ts';
@@ -79,7 +80,7 @@ export type QueueCoordinatorResponse =
   | { readonly type: 'queueReply'; readonly request: number; readonly reply: QueueReply }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
-/** From a partition with `keepUnconsumed` → `retentionAnswer`, or nothing. Group coordinators get it too. */
+/** From a partition that is about to delete records → `retentionAnswer`, or nothing. Group coordinators get it too. */
 export interface RetentionQuery {
   readonly type: 'retentionQuery';
   readonly request: number;
@@ -96,6 +97,10 @@ export interface RetentionQuery {
   readonly guestsDropBefore?: number;
   /** The groups whose committed offsets hold no records, because their POP queues do. Earlier releases ignore it. */
   readonly popGroups?: readonly string[];
+  /** Consumer groups, share groups and POP groups hold nothing. Earlier releases ignore it, and so keep more. */
+  readonly isWorkOnly?: boolean;
+  /** Asks instead how many unfinished messages of queues and components the deleted offsets from `begin` up to `end` had. */
+  readonly countsLosses?: true;
   /** Asks instead which of the offsets from `begin` up to `end` are needed. Any replica may send this. */
   readonly erasure?: ErasureQuery;
 }
@@ -115,6 +120,13 @@ export interface RetentionAnswer {
   readonly lowest: number;
   /** The same for what counts against `unconsumedBytesMax`. Absent if that is `lowest`. */
   readonly counted?: number;
+  /** Some of the consumers that need records below the query's `before`. */
+  readonly holders?: readonly Holder[];
+  /** The native queues that read other partitions of the topic through this coordinator, and those that read this log. */
+  readonly readers?: readonly string[];
+  readonly started?: readonly string[];
+  /** The answer to `countsLosses`. */
+  readonly lost?: number;
   /** The RocketMQ groups that have a POP queue in the log. Absent if this coordinator has none. */
   readonly popGroups?: readonly string[];
   readonly erasure?: {

@@ -21,8 +21,10 @@ import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
+import { isPopQueue } from '../../src/model/named-queue.ts';
 import type { MessageState, QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
 import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
+import { RecentLosses } from '../../src/model/recent-losses.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
@@ -140,6 +142,7 @@ const COUNTERS: Readonly<Record<keyof QueueTotals, CounterName>> = {
  * timers in `Dispatcher`, and the handling of requests in `QueueCalls`.
  */
 export class Engine implements QueueEnvironment, DispatchSource {
+  readonly losses = new WeakMap<Queue, RecentLosses>();
   readonly client: BrokerClient;
   readonly features: StoredFeatures;
   readonly init: QueueCoordinatorInit;
@@ -260,6 +263,15 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   count(total: keyof QueueTotals, messages: number): void {
     if (messages > 0 && !this.replaying) this.client.context.count(COUNTERS[total], messages);
+  }
+
+  /** The users of MQTT, AMQP and RocketMQ expect their limits to discard messages silently. */
+  lose(queue: Queue, messages: number): void {
+    if (this.replaying || queue.extension !== undefined || isPopQueue(queue.ref, queue.settings)) return;
+    const losses = this.losses.get(queue) ?? new RecentLosses();
+    losses.add(messages, this.client.context.monotonic());
+    this.losses.set(queue, losses);
+    this.client.context.count('unfinished_messages_discarded', messages);
   }
 
   #exceedsShare({ runAs }: Queue): boolean {

@@ -214,6 +214,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     const sessions = { count: 0, pending: 0, leased: 0 };
     for (const queue of this.#parts.engine.state.visible()) {
       const { extension, ref, window } = queue;
+      const lost = this.#parts.engine.losses.get(queue)?.at(this.#context.monotonic());
+      if (lost) emit('queue_recent_discards', [ref.name], lost);
       if (extension === 'mqtt') {
         sessions.count++;
         const pending = queue.ready + window.counts.delayed + window.counts.parked;

@@ -12,13 +12,16 @@ import type { Queue } from '../../src/core/delivery/queue.ts';
 import { relocatedHeaders } from '../../src/core/delivery/record-decoding.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
 import { eraseWithinMsOf } from '../../src/model/erasure.ts';
+import { HOLDERS_MAX, type Holder } from '../../src/model/holders.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { isPopQueue } from '../../src/model/named-queue.ts';
 import { coordinatorOfPartition, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
+import { MQTT_EXTENSION } from '../mqtt/contract.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
+import { followsRetention, unfinishedIn } from './backlogs.ts';
 import type { RetentionAnswer, RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { HeldRecords } from './held-records.ts';
@@ -30,6 +33,11 @@ const LOADED_PAGES_MAX = 16;
 /** A partition queue's positions are offsets, and a job is found through its topic, so only their pages can move. */
 const isRelocatable = ({ window, settings }: Queue, log: LogRange['log']): boolean =>
   (window.backlog.indexed && !settings.jobs) || log === RELOCATION_LOG;
+
+const holderOf = ({ extension, ref }: Queue): Holder =>
+  extension === MQTT_EXTENSION
+    ? { kind: 'mqtt session', name: '' }
+    : { kind: extension === undefined ? 'queue' : 'amqp queue', name: ref.name };
 
 export class Retention {
   readonly #engine: Engine;
@@ -50,6 +58,10 @@ export class Retention {
       );
       return;
     }
+    if (query.countsLosses) {
+      respond({ lowest: query.end, lost: this.#lost(query), ...this.#readers(query) });
+      return;
+    }
     const { state, mover, client, extensions, spiller, pages } = this.#engine;
     const { log, begin, end, before, guestsDropBefore = 0 } = query;
     const expired: LogUsage = { lowest: before, bytes: 0 };
@@ -59,8 +71,12 @@ export class Retention {
     const [isRevoked, isGuest] = [this.#queuesOf('revoked', log), this.#queuesOf('guests', log)];
     /** What guests need if their records can be relocated instead of dropped. */
     let sparedLowest = end;
+    const holders: Holder[] = [];
     for (const queue of state.queues.values()) {
       if (listsResults(client.metadata.documents, queue.ref, topic?.name)) continue;
+      // Offline MQTT sessions and AMQP queues must not fill the memory that all such topics share.
+      const isLive = queue.extension !== undefined && topic?.settings.engine === 'memory';
+      if (query.isWorkOnly && (isLive || followsRetention(this.#engine, queue))) continue;
       const usage: LogUsage = { lowest: end, bytes: 0 };
       queue.window.measure({ log, before: end }, usage);
       if (usage.lowest < begin && queue.window.backlog.indexed) {
@@ -84,6 +100,7 @@ export class Retention {
       else if (usage.lowest < dropBefore && queue.remains === undefined)
         this.#evict(queue, { log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);
+      if (usage.lowest < before && !queue.kept && holders.length < HOLDERS_MAX) holders.push(holderOf(queue));
       if (
         usage.lowest < counted &&
         !queue.kept &&
@@ -100,8 +117,57 @@ export class Retention {
       2 * expired.bytes < query.expiredBytes &&
       eraseWithinMsOf(client.metadata, topic) === undefined;
     if (isSparse) lowest = Math.min(lowest, sparedLowest);
-    this.#engine.whenCommitted(() => respond({ lowest, counted, ...popped }));
+    const answer = { lowest, counted, holders, ...popped, ...this.#readers(query) };
+    this.#engine.whenCommitted(() => respond(answer));
     if (isSparse && !spiller.relocating) this.#relocate({ log, before });
+  }
+
+  /** The native queues that hold work. */
+  *#workQueues({ log }: RetentionQuery): Generator<Queue> {
+    const { state, client } = this.#engine;
+    const topic = client.topics.ownerOf(log)?.topic.name;
+    for (const queue of state.natives())
+      if (
+        !queue.kept &&
+        !followsRetention(this.#engine, queue) &&
+        !listsResults(client.metadata.documents, queue.ref, topic)
+      )
+        yield queue;
+  }
+
+  /** A queue gets its part in an added partition only when a worker first receives from there. */
+  #readers(query: RetentionQuery): Pick<RetentionAnswer, 'readers' | 'started'> {
+    const [readers, started] = [new Set<string>(), new Set<string>()];
+    const { identity } = query;
+    if (identity === null) return {};
+    const { state, client } = this.#engine;
+    const name = client.topics.get(identity.topic)?.name;
+    const isRevoked = this.#queuesOf('revoked', query.log);
+    for (const queue of this.#workQueues(query)) {
+      const { ref } = queue;
+      if (!('topic' in ref)) {
+        // It has read a deleted topic of this name, and its user lacks the right to read this one.
+        const bindings = [...(state.following.bindings.get(queue.id)?.values() ?? [])];
+        const isBound = state.followers.get(identity.topic)?.has(queue.id) || queue.settings.deadLetterTopic === name;
+        if (!isBound && bindings.some((binding) => binding.name === name) && !isRevoked(queue)) readers.add(ref.name);
+      } else if (ref.topic !== identity.topic) continue;
+      else if (ref.partition === identity.index) started.add(ref.name);
+      else if (!isRevoked(queue)) readers.add(ref.name);
+    }
+    return { readers: [...readers], started: [...started] };
+  }
+
+  #lost(query: RetentionQuery): number {
+    const { identity, log, begin, end: before } = query;
+    if (identity === null) return 0;
+    const span = { topic: identity.topic, partition: identity.index, log, begin, before };
+    let lost = 0;
+    for (const queue of this.#workQueues(query)) {
+      const usage: LogUsage = { lowest: before, bytes: 0 };
+      queue.window.measure({ log, before }, usage);
+      if (usage.lowest < before) lost += unfinishedIn(this.#engine, queue, span);
+    }
+    return lost;
   }
 
   #popGroupsIn(log: LogRange['log']): Pick<RetentionAnswer, 'popGroups'> {
@@ -112,7 +178,7 @@ export class Retention {
     return popGroups.length > 0 ? { popGroups } : {};
   }
 
-  /** A revoked queue loses its records as it would in a topic without `keepUnconsumed`. */
+  /** A revoked queue loses its records as it would in a topic with `keepUnconsumed=false`. */
   #queuesOf(kind: keyof ForeignConsumers, log: LogRange['log']): (queue: Queue) => boolean {
     const { client, security, extensions } = this.#engine;
     const topic = client.topics.ownerOf(log)?.topic;

@@ -16,6 +16,7 @@ import type { CatalogCall, CatalogReply } from '../messaging/ask-catalog.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { waitsNowFor } from '../partition/maintenance/work.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
 import { catalogStep, type Done, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
@@ -78,7 +79,10 @@ function* retentionFacts(
   const starts: Record<TopicId, [before: number[], after: number[]]> = {};
   for (const { topic: topicId, partition, begin, end, durable, expiry } of partitions) {
     const topic = topics.get(topicId) as Topic;
-    const expired = kept.get(topic)?.keepUnconsumed === false ? (expiry?.segmentEnds.at(-1) ?? 0) : 0;
+    const settings = kept.get(topic);
+    const consumers = settings && waitsNowFor(context.metadata, { topic: topicId, index: partition }, settings);
+    const expired =
+      (consumers === 'none' && expiry?.segmentEnds.at(-1)) || (consumers === 'work' && expiry?.excessBefore) || 0;
     const start = Math.min(Math.max(begin, Math.min(expired, end)), durable);
     if (start === 0) continue;
     const [before, after] = starts[topicId] ?? [topic.partitions.map(() => 0), topic.partitions.map(() => 0)];

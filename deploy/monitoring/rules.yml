@@ -93,6 +93,12 @@ groups:
         annotations:
           summary: "Topic {{ $labels.topic }} has dead letters of a queue or group that are neither redriven nor discarded."
           runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/queues.html#dead-letters"
+      - alert: CallboardMessagesDiscarded
+        expr: sum by (job, topic) (callboard_topic_recent_discards) > 0 or sum by (job, queue) (callboard_queue_recent_discards) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A limit of {{ $labels.topic }}{{ $labels.queue }} has discarded unfinished messages."
+          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/reference/topic-settings.html#what-retention-waits-for"
       - alert: CallboardAppNearStorageLimit
         expr: max by (job, app) (callboard_app_stored_bytes) / max by (job, app) (callboard_app_limit{limit="storedBytesMax"}) > 0.8
         for: 1m

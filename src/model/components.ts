@@ -119,6 +119,11 @@ export class Components {
     this.#byGroup = new Map(declared.map((component) => [component.group, component]));
   }
 
+  /** The groups that may have offsets, also those of removed components. */
+  get groups(): string[] {
+    return [...this.#byGroup.values()].flatMap(({ group, reads }) => (reads.length > 0 ? group : []));
+  }
+
   /** Also a component that was removed, or that does not consume. */
   declaredFor(group: string): Component | undefined {
     return this.#byGroup.get(group);

@@ -42,13 +42,15 @@ export interface BacklogQuery {
   readonly spans: readonly OffsetSpan[];
   /** The spans cover all records of the topics. */
   readonly isWhole: boolean;
+  /** Leaves out the consumers that follow retention; see holders.ts. */
+  readonly isWorkOnly?: boolean;
   /** The groups whose committed offsets mean nothing, because their POP queues have their progress. */
   readonly popGroups?: readonly string[];
 }
 
 export interface Backlogs {
   readonly dependents: readonly Dependent[];
-  /** The lowest offset that `keepUnconsumed` would keep in each log, if that is within the log's span. */
+  /** The lowest offset that these consumers need in each log, if that is within the log's span. */
   readonly lowest: readonly (readonly [log: PartitionId, offset: number])[];
   readonly popGroups?: readonly string[];
   readonly isEstimate?: boolean;

@@ -19,7 +19,7 @@ export const retryRetention = (source: TopicSettings | undefined): Partial<Topic
   ...(source?.keyIndex && { keyIndex: true }),
 });
 
-/** `keepUnconsumed` would not protect dead letters, which usually have no consumer. */
+/** A source that keeps records for all its consumers keeps dead letters also after they are resolved. */
 export const deadLetterRetention = (source: TopicSettings | undefined): Partial<TopicSettings> =>
   source?.keepUnconsumed ? FOREVER : retryRetention(source);
 

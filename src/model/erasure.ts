@@ -34,7 +34,7 @@ export interface ErasurePolicy {
   readonly holders: Holders | null;
   /** A finished record stays until its segment has this age. */
   readonly finishedMs: number;
-  /** Any record is erased at this age; -1 is unlimited. */
+  /** A record is erased at this age, unless retention waits for it; -1 is unlimited. */
   readonly retentionMs: number;
 }
 

@@ -166,7 +166,7 @@ const kinds = {
   SHUTTING_DOWN: { retryable: true, hint: 'The node is stopping; connect again when it is back.' },
   DISK_FULL: {
     retryable: true,
-    hint: 'Free disk space or shorten retention. Reads continue, and writes resume automatically.',
+    hint: 'Free disk space or shorten retention. "callboard topic describe" names the consumers for which retention waits. Reads continue, and writes resume automatically.',
   },
   STORAGE_FAILED: {
     retryable: true,

@@ -1,7 +1,7 @@
 /** The node settings that can be changed for the whole cluster while it runs. None is a path, a URL, a module or a secret. */
 import type { Result } from './faults.ts';
 import type { Documents, DocumentWrite } from './metadata/documents.ts';
-import { TOPIC_DEFAULTS } from './topic.ts';
+import { DEFAULTED_SETTINGS, type DefaultedSetting, type TopicSettings } from './topic.ts';
 import type { AlteredDefaults, DefaultsChange } from './topic-defaults.ts';
 
 /** One document for each changed setting, by its key. Topic defaults are in the catalog's `defaults` record instead. */
@@ -63,9 +63,9 @@ export const FOR_NEW_CONNECTIONS = [
 ] as const;
 
 /** The topic setting whose default the key is, if that default is live. */
-export function topicDefaultOf(key: string): keyof typeof TOPIC_DEFAULTS | null {
-  const name = key.slice('topics.'.length) as keyof typeof TOPIC_DEFAULTS;
-  return key.startsWith('topics.') && name !== 'engine' && Object.hasOwn(TOPIC_DEFAULTS, name) ? name : null;
+export function topicDefaultOf(key: string): keyof TopicSettings | null {
+  const name = key.slice('topics.'.length) as DefaultedSetting;
+  return key.startsWith('topics.') && name !== 'engine' && DEFAULTED_SETTINGS.includes(name) ? name : null;
 }
 
 export function livenessOf(key: string): Liveness {

@@ -17,6 +17,11 @@ export const METRICS = {
   topic_dequeued_messages: counter(['topic'], 'Messages sent to consumers. A fetch counts whole batches.'),
   topic_dequeued_bytes: counter(['topic'], 'Bytes sent to consumers.'),
   topic_stored_bytes: gauge(['topic'], 'Size of the open partition replicas.'),
+  topic_held_bytes: gauge(['topic', 'kind', 'holder'], 'Expired bytes whose deletion waits for this consumer.'),
+  topic_recent_discards: gauge(
+    ['topic'],
+    'Unfinished messages that retention has deleted. Absent after an hour without any.',
+  ),
   topic_remote_bytes: gauge(['topic', 'kind'], 'Size of the tier or the archive in the remote store.'),
   topic_remote_backlog_bytes: gauge(['topic'], 'Local bytes that are waiting for upload.'),
   protocol_connections: gauge(['protocol'], 'Open connections.'),
@@ -44,6 +49,10 @@ export const METRICS = {
     labels: ['protocol', 'request'],
     help: 'Time from decoding a request to its response, including the wait of a long poll.',
   },
+  queue_recent_discards: gauge(
+    ['queue'],
+    'Messages of a native queue that its time to live or length limit has discarded. Absent after an hour without any.',
+  ),
   queue_pending_messages: gauge(['queue'], 'Messages waiting for a delivery or a retry.'),
   queue_leased_messages: gauge(['queue'], 'Messages delivered and not settled yet.'),
   queue_dequeued_messages: counter(['queue'], 'Deliveries, including redeliveries.'),

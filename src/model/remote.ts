@@ -68,6 +68,8 @@ export interface SyncCall {
   readonly uploadTo: number;
   /** Retention keeps the records from this offset on. */
   readonly keepFrom: number;
+  /** The age limit spares the records from this offset on. */
+  readonly neededFrom?: number;
   readonly backlogBytes: number;
 }
 

@@ -7,8 +7,8 @@
  */
 import { nextVersion } from './mapping-starts.ts';
 import type { Documents } from './metadata/documents.ts';
-import { checkConflicts, mayExpire, type Shortening, type Topic, type TopicSettings } from './topic.ts';
-import { namesOf, picked } from './topic-defaults.ts';
+import { checkConflicts, mayExpire, type Shortening, type Topic, type TopicSettings, waitsForFewer } from './topic.ts';
+import { namesOf, picked, withChanges, withDiscardMark } from './topic-defaults.ts';
 import { topicLosses } from './topic-losses.ts';
 import { undoEntry } from './undo.ts';
 
@@ -45,9 +45,8 @@ export function keptRetention(settings: TopicSettings, shortenings: readonly Sho
   let { retentionMs, retentionBytes } = settings;
   for (const shortening of shortenings) {
     const before = { ...settings, ...shortening.before };
-    // Without keepUnconsumed the partition does not ask what is unconsumed, so it must keep all.
-    if (!mayExpire(before) || (before.keepUnconsumed && !settings.keepUnconsumed))
-      return { ...settings, cleanup: 'none' };
+    // The partition no longer asks some consumers what they need, so it must keep all.
+    if (!mayExpire(before) || waitsForFewer(settings, shortening.before)) return { ...settings, cleanup: 'none' };
     retentionMs = longer(retentionMs, before.retentionMs);
     retentionBytes = longer(retentionBytes, before.retentionBytes);
   }
@@ -89,7 +88,8 @@ export function restorable(present: TopicSettings, before: Partial<TopicSettings
     const [now, then] = [present[name], before[name]];
     if (typeof now === 'number' && typeof then === 'number') return longer(now, then) !== then;
     if (name === 'cleanup') return !mayExpire(present) && mayExpire({ ...present, ...before });
-    return now !== then && (now === true || now === 'refuse');
+    if (name === 'keepUnconsumed') return waitsForFewer(before, present);
+    return now !== then && now === 'refuse';
   };
   return picked(
     before,
@@ -107,17 +107,20 @@ export function afterUndo(topic: Topic, undo: string, defaults?: TopicSettings):
     shortening.hiddenBefore,
   );
   const restored = defaults ? restorable(topic.settings, picked(shortening.before, shortening.changed)) : {};
-  const settings = { ...topic.settings, ...restored };
+  const settings = withChanges(topic.settings, restored);
   const names = checkConflicts(settings) === null ? namesOf(restored) : [];
   if (names.length === 0) return nextVersion(topic, shown);
   const inherits = (name: keyof TopicSettings): boolean =>
     names.includes(name) && shortening.inherited.includes(name) && defaults?.[name] === settings[name];
   const own = topic.own && { own: [...new Set([...topic.own, ...names])].filter((name) => !inherits(name)) };
   const texts = Object.entries(topic.configText ?? {}).filter(([name]) => !(name in restored));
-  return nextVersion(topic, {
-    ...shown,
-    settings,
-    ...own,
-    ...(topic.configText && { configText: Object.fromEntries(texts) }),
-  });
+  return nextVersion(
+    topic,
+    withDiscardMark({
+      ...shown,
+      settings,
+      ...own,
+      ...(topic.configText && { configText: Object.fromEntries(texts) }),
+    }),
+  );
 }

@@ -63,17 +63,53 @@ export function picked(settings: Partial<TopicSettings>, names: OwnSettings): Pa
 
 /** Returns the settings whose value differs in `after`. */
 export function differences(before: TopicSettings, after: TopicSettings): Partial<TopicSettings> {
-  const names = namesOf(after).filter((name) => before[name] !== after[name]);
+  const names = namesOf({ ...before, ...after }).filter((name) => before[name] !== after[name]);
   return picked(after, names);
 }
+
+/** A change without a value removes the setting. Once it has been stored or sent, such a change is null. */
+export const withChanges = <Settings extends Partial<TopicSettings>>(
+  settings: Settings,
+  changes: Partial<TopicSettings>,
+): Settings =>
+  Object.fromEntries(
+    Object.entries({ ...settings, ...changes }).filter(([, value]) => value !== undefined && value !== null),
+  ) as Settings;
+
+interface Configured<Settings> {
+  readonly settings: Settings;
+  readonly own?: OwnSettings;
+}
+
+const inheritsDiscarding = ({ settings, own }: Configured<Partial<TopicSettings>>): boolean =>
+  settings.keepUnconsumed === false && !own?.includes('keepUnconsumed');
+
+/** Call for each topic that is about to be stored; see {@link fromStored}. */
+export const withDiscardMark = (topic: Topic): Topic =>
+  inheritsDiscarding(topic) ? { ...topic, discardsByDefault: true } : topic;
+
+/** Leaves out a `keepUnconsumed: false` that was not set on the topic itself. */
+export const withoutInheritedDiscarding = <Settings extends Partial<TopicSettings>>(
+  topic: Configured<Settings>,
+): Settings =>
+  inheritsDiscarding(topic) ? withChanges(topic.settings, picked({}, ['keepUnconsumed'])) : topic.settings;
+
+/**
+ * A topic stored by an earlier release lacks the settings that were added since. Up to 0.6.0, it also got
+ * `keepUnconsumed: false` although no user had chosen that.
+ */
+export const fromStored = (topic: Topic): Topic => ({
+  ...topic,
+  settings: { ...TOPIC_DEFAULTS, ...(topic.discardsByDefault ? topic.settings : withoutInheritedDiscarding(topic)) },
+});
 
 /** Applies changed defaults to a topic, unless they conflict with its own overrides. */
 export function applyDefaults(topic: Topic, changed: Partial<TopicSettings>): Topic {
   const { own } = topic;
   const names = own === undefined ? [] : namesOf(changed).filter((name) => !own.includes(name));
-  const settings = { ...topic.settings, ...picked(changed, names) };
+  const settings = withChanges(topic.settings, picked(changed, names));
   if (names.length === 0 || checkConflicts(settings) !== null) return topic;
-  return nextVersion(topic, { ...topic, settings });
+  return nextVersion(topic, withDiscardMark({ ...topic, settings }));
 }
 
 /** Validates a change and returns the scope's new overrides. `set` holds the static defaults. */

@@ -1,5 +1,5 @@
 /** Says which stored messages a change of a topic's settings destroys. */
-import { isCompacted, mayExpire, type TopicSettings } from './topic.ts';
+import { isCompacted, mayExpire, type TopicSettings, waitsForFewer } from './topic.ts';
 import { showBytes, showTime } from './units.ts';
 
 /** Reads a limit, which is negative or absent if there is none, and describes the messages that exceed it. */
@@ -26,7 +26,7 @@ const TOPIC_LIMITS: readonly Limit<TopicSettings>[] = [
     (bytes) => `unconsumed ${beyondBytes(bytes)} in a partition`,
   ],
   [(one) => isCompacted(one) && one.compactionLagMsMin, () => 'all but the latest message of each key'],
-  [(one) => one.eraseWithinMs, (ms) => `finished messages within ${showTime(ms)}`],
+  [(one) => one.eraseWithinMs, (ms) => `the messages that a queue has finished within ${showTime(ms)}`],
 ];
 const ARCHIVE_LIMITS: readonly Limit<TopicSettings>[] = [
   [(one) => one.archiveRetentionMs, (ms) => `archived ${olderThan(ms)}`],
@@ -36,7 +36,7 @@ const ARCHIVE_LIMITS: readonly Limit<TopicSettings>[] = [
 export function topicLosses(before: TopicSettings, after: TopicSettings): string[] {
   const losses = lowered([...TOPIC_LIMITS, ...(before.archive === undefined ? [] : ARCHIVE_LIMITS)], before, after);
   if (!mayExpire(after) || Math.max(after.retentionMs, after.retentionBytes) < 0) return losses;
-  if (before.keepUnconsumed && !after.keepUnconsumed) losses.push('unconsumed messages beyond the retention');
+  if (waitsForFewer(after, before)) losses.push('unconsumed messages beyond the retention');
   if (before.archive && !after.archive) losses.push('messages beyond the retention, which are no longer archived');
   return losses;
 }

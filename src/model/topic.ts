@@ -58,9 +58,12 @@ export interface TopicSettings {
   readonly replicas?: number;
   /** Writes with `acks=all` need this many replicas, and always a majority. */
   readonly minInsyncReplicas?: number;
-  /** Retention spares the records that a queue or consumer group has not consumed. */
+  /**
+   * Unless this is set, `retentionMs` spares the unfinished messages of queues, plugins and connectors, and unresolved dead
+   * letters. With true, `retentionBytes` does too, and both also wait for consumer groups. With false, nothing is spared.
+   */
   readonly keepUnconsumed?: boolean;
-  /** With `keepUnconsumed`: limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited. */
+  /** If `keepUnconsumed` is true: limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited. */
   readonly unconsumedBytesMax?: number;
   readonly unconsumedOverflow?: 'refuse' | 'drop-oldest';
   /**
@@ -197,6 +200,11 @@ export interface Topic {
    * @hidden
    */
   readonly wasErased?: true;
+  /**
+   * Its `keepUnconsumed: false` follows a default that a user has set. It is not sent to clients.
+   * @hidden
+   */
+  readonly discardsByDefault?: true;
   /** Incremented whenever settings or partitions change. */
   readonly version: number;
 }
@@ -213,7 +221,7 @@ interface SettingRule {
 interface Row<Value> extends SettingRule {
   readonly about: string;
   /** A setting that has one also gets the node setting `topics.NAME`. */
-  readonly default?: Value;
+  readonly default?: Value | undefined;
   /**
    * When a mirror copies it. The last two need a Callboard source: from the time that it is `used` there, or only
    * `initially`, because it says how this cluster stores the topic.
@@ -374,13 +382,15 @@ const TABLE = {
     mirrored: 'used',
   },
   keepUnconsumed: {
-    about: 'Retention spares records that a queue or consumer group has not consumed.',
+    about:
+      'Whom retention waits for. Unless it is set, retentionMs waits for queues, plugins, connectors and dead letters. With true, retentionMs and retentionBytes wait for all consumers, and with false for none.',
     ...flag(),
-    default: false,
+    default: undefined,
     mirrored: 'used',
   },
   unconsumedBytesMax: {
-    about: "With keepUnconsumed, limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited.",
+    about:
+      "With keepUnconsumed=true, limits the bytes from a partition's oldest unconsumed record on; -1 is unlimited.",
     ...integer(-1),
     default: -1,
     mirrored: 'used',
@@ -461,7 +471,7 @@ export const TOPIC_SETTINGS: Table = TABLE;
 export const TOPIC_SETTING_NAMES = Object.keys(TABLE) as readonly Name[];
 export const DEFAULTED_SETTINGS = TOPIC_SETTING_NAMES.filter((name) => 'default' in TABLE[name]) as DefaultedSetting[];
 export const TOPIC_DEFAULTS: TopicSettings = Object.fromEntries(
-  DEFAULTED_SETTINGS.map((name) => [name, TABLE[name].default]),
+  DEFAULTED_SETTINGS.map((name) => [name, TABLE[name].default]).filter(([, value]) => value !== undefined),
 ) as Pick<TopicSettings, DefaultedSetting>;
 
 function flag(): SettingRule {
@@ -490,6 +500,16 @@ export const isCompacted = ({ cleanup }: TopicSettings): boolean =>
   cleanup === 'compact' || cleanup === 'compact,delete';
 /** Whether retention by age and size applies. */
 export const mayExpire = ({ cleanup }: TopicSettings): boolean => cleanup === 'delete' || cleanup === 'compact,delete';
+
+/** The consumers that retention waits for. See holders.ts for what counts as work. */
+export type WaitsFor = 'none' | 'work' | 'all';
+
+export const waitsFor = ({ keepUnconsumed }: Pick<TopicSettings, 'keepUnconsumed'>): WaitsFor =>
+  typeof keepUnconsumed !== 'boolean' ? 'work' : keepUnconsumed ? 'all' : 'none';
+
+const WAITING_ORDER: readonly WaitsFor[] = ['none', 'work', 'all'];
+export const waitsForFewer = (one: Partial<TopicSettings>, other: Partial<TopicSettings>): boolean =>
+  WAITING_ORDER.indexOf(waitsFor(one)) < WAITING_ORDER.indexOf(waitsFor(other));
 
 /** Age at which a segment rolls. The maximum compaction lag caps it, because only rolled segments are compacted. */
 export function segmentMsOf(settings: TopicSettings): number {

@@ -105,7 +105,7 @@ export class LiveSettings implements NodeSettings {
     const overridden = { ...altered.all, ...altered.node };
     return settingKeys.map((key) => {
       const name = topicDefaultOf(key);
-      const value = name === null ? publicValue(this.current, key) : defaults[name];
+      const value = name === null ? publicValue(this.current, key) : (defaults[name] ?? 'auto');
       const isChanged = name === null ? key in this.#applied : name in overridden;
       const from = isChanged ? 'cluster' : 'node';
       return { key, json: JSON.stringify(value), text: showValue(key, value), from, applies: livenessOf(key) };
@@ -125,7 +125,10 @@ export class LiveSettings implements NodeSettings {
       if (parsed.has(key)) return failed('INVALID_SETTING', `${key} is given twice`);
       const checked = value === null ? { value } : checkSetting(key, value);
       if (typeof checked === 'string') return failed('INVALID_SETTING', `${key} ${checked}`);
-      parsed.set(key, checked.value);
+      const isUnset = key === 'topics.keepUnconsumed' && checked.value === 'auto';
+      if (isUnset && this.#own[key] !== 'auto')
+        return failed('INVALID_SETTING', `${key} cannot become auto while the node is started with ${this.#own[key]}`);
+      parsed.set(key, isUnset ? null : checked.value);
     }
     const values = [...parsed].map(([key, value]) => [key, value ?? this.#own[key]]);
     const before = conflictsOf({ ...this.#own, ...this.#stored }).map(({ message }) => message);

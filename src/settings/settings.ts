@@ -58,8 +58,18 @@ function topicDefault<K extends keyof TopicSettings>(name: K): Rule<TopicSetting
   return setting(rule.about, { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
 }
 
-const topicRules = Object.fromEntries(DEFAULTED_SETTINGS.map((name) => [`topics.${name}`, topicDefault(name)])) as {
-  [K in DefaultedSetting as `topics.${K}`]: Rule<TopicSettings[K]>;
+const topicRules = {
+  ...(Object.fromEntries(DEFAULTED_SETTINGS.map((name) => [`topics.${name}`, topicDefault(name)])) as {
+    [K in DefaultedSetting as `topics.${K}`]: Rule<TopicSettings[K]>;
+  }),
+  'topics.keepUnconsumed': setting<boolean | 'auto'>(
+    TOPIC_SETTINGS.keepUnconsumed.about,
+    {
+      allowed: 'true, false, or auto, which leaves it unset',
+      parse: (given) => (given === 'auto' ? given : boolean.parse(given)),
+    },
+    'auto',
+  ),
 };
 
 /** Converts a string to a number if the setting is numeric, and otherwise lower-cases it to match enum values. */
@@ -311,5 +321,5 @@ export const hasOutsideListener = (settings: Settings): boolean =>
 /** Collects the `topics.*` settings into the default configuration of new topics. */
 export function topicDefaults(settings: Settings): TopicSettings {
   const entries = DEFAULTED_SETTINGS.map((name) => [name, settings[`topics.${name}`]]);
-  return Object.fromEntries(entries);
+  return Object.fromEntries(entries.filter(([, value]) => value !== 'auto'));
 }

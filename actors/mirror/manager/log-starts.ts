@@ -4,7 +4,7 @@
  */
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { type Topic, waitsFor } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { OffsetsCopy } from '../consistency/offsets.ts';
 import { type MirrorHost, sourceError } from '../host.ts';
@@ -32,7 +32,7 @@ function settledTimes({ state, offsets }: Copies, now: number): (topic: Topic) =
   const { at: oldest, latestAt } = state;
   return ({ id, name, settings }) => {
     // The queues of such a topic may go back to the cut of another, which they also use.
-    const stateAt = settings.keepUnconsumed ? oldest : (held.get(id) ?? latestAt);
+    const stateAt = waitsFor(settings) !== 'none' ? oldest : (held.get(id) ?? latestAt);
     return Math.max(now - WAIT_MS_MAX, Math.min(offsetsAt(name), stateAt ?? Number.POSITIVE_INFINITY));
   };
 }

@@ -1,4 +1,5 @@
 /** Copies what Kafka's configs do not show of a Callboard topic: its other settings, its mode and its schema binding. */
+
 import type { MirrorStep } from '../../../src/core/catalog/mirrors.ts';
 import { mapsExchange } from '../../../src/model/amqp/mapping.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../../src/model/metadata/schemas.ts';
@@ -12,8 +13,8 @@ import {
 } from '../../../src/model/mirror/state.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { STORE_SOURCE } from '../../../src/model/plugins.ts';
-import { TOPIC_DEFAULTS, TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
-import { namesOf, picked } from '../../../src/model/topic-defaults.ts';
+import { TOPIC_DEFAULTS, TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type Topic, waitsFor } from '../../../src/model/topic.ts';
+import { namesOf, picked, withoutInheritedDiscarding } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { changeRegistry } from '../schemas/local.ts';
@@ -27,7 +28,8 @@ const STORAGE = namesThatAre('initially');
 
 /** A setting follows the source from the time that the source uses it. Until then, it may be set here. */
 export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefined): Follow {
-  const { settings, attachments, mappedBy, grownAt, own = [], consumers = [] } = facts;
+  const settings = withoutInheritedDiscarding(facts);
+  const { attachments, mappedBy, grownAt, own = [], consumers = [] } = facts;
   const storeSource = facts.configText?.[STORE_SOURCE];
   const wasFollowed = (name: string): boolean => copy?.origin?.followed.includes(name) ?? false;
   // A mapping implies keepUnconsumed, unless that is given too.
@@ -40,12 +42,17 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
       (isMapped && name === 'keepUnconsumed'),
   );
   const followed = [...used, ...ATTACHMENTS.filter((kind) => wasFollowed(kind) || attachments[kind] !== undefined)];
-  const values = used.map((name) => [name, settings[name] ?? TOPIC_DEFAULTS[name] ?? '']);
+  const values = used.map((name) => [
+    name,
+    settings[name] ?? (name === 'keepUnconsumed' ? null : (TOPIC_DEFAULTS[name] ?? '')),
+  ]);
   return {
     ...step,
     settings: { ...step.settings, ...Object.fromEntries(values) },
     inherited: [...namesOf(step.settings), ...used].filter(
-      (name) => facts.own?.includes(name) === false && !(isMapped && name === 'keepUnconsumed'),
+      (name) =>
+        (name === 'keepUnconsumed' && waitsFor(settings) === 'work') ||
+        (facts.own?.includes(name) === false && !(isMapped && name === 'keepUnconsumed')),
     ),
     storage: picked(settings, ownStorageOf(facts)),
     // It keeps the store's source from gaining partitions, also before the plugin has run here.

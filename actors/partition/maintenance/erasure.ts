@@ -12,6 +12,7 @@
  * finished records are erased by default. The interval is at least 10 s and at most an hour. Some copies of a record
  * take five rounds to leave the disk, which leaves a sixth of the time for the work itself.
  */
+
 import type { Context } from '../../../runtime/actor.ts';
 import type { Filtered } from '../../../src/core/log/compaction/cleaner.ts';
 import {
@@ -43,19 +44,21 @@ import {
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { adoptionOf } from '../../../src/model/mirror/state.ts';
+import { waitsFor } from '../../../src/model/topic.ts';
 import { journalAddress, type StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import type { OwnerGuard } from '../write/owner-guard.ts';
 import type { CompactionParts, PartitionCompaction } from './compaction.ts';
-import { HolderQueries } from './holder-queries.ts';
+import type { HolderQueries } from './holder-queries.ts';
 
 export interface ErasureParts extends Pick<CompactionParts, 'log' | 'flushing' | 'producers'> {
   readonly mirror: OwnerGuard;
   readonly init: StorageInit;
   readonly identity: PartitionIdentity | null;
   readonly compaction: PartitionCompaction;
+  readonly queries: HolderQueries;
   /** Advances the log start offset, unless this replica follows another. */
   deleteBefore(offset: Offset): void;
 }
@@ -75,7 +78,6 @@ const SETTLE_MS = 20;
 const SETTLE_CHECKS_MAX = 100;
 
 export class PartitionErasure {
-  readonly queries: HolderQueries;
   readonly #context: Context<Continuation>;
   readonly #parts: ErasureParts;
   readonly #known = new WeakMap<Segment, Knowledge>();
@@ -91,10 +93,8 @@ export class PartitionErasure {
   #journalMark = 0;
 
   constructor(context: Context<Continuation>, parts: ErasureParts) {
-    const { log, identity, init } = parts;
     this.#context = context;
     this.#parts = parts;
-    this.queries = new HolderQueries(context, { log, identity, metadata: init.metadata });
     this.#checkLater();
   }
 
@@ -142,9 +142,12 @@ export class PartitionErasure {
     yield* wait((then) => compaction.sweep(then, policy.withinMs !== undefined));
     if (mirror.isReadOnly || adoptionOf(init.metadata.documents) !== undefined || !(yield* this.#settled())) return;
     const { holders, withinMs, retentionMs } = policy;
+    const spares = retentionMs >= 0 && waitsFor(log.settings) === 'work';
+    const neededFrom = spares ? yield* this.#parts.queries.lowestOfWork() : Infinity;
     const rule: ErasureRule = {
       begin: withinMs === undefined ? 0 : log.logStartOffset,
       since: retentionMs < 0 ? 0 : this.#context.time.retentionTime(retentionMs) - retentionMs,
+      neededFrom,
       held: null,
       ofReports: holders?.ofReports === true,
     };
@@ -154,7 +157,11 @@ export class PartitionErasure {
       // The owner of an internal log deletes only from its start.
       if (holders === null && segment.base >= rule.begin) break;
       const known = this.#known.get(segment);
-      if (known === undefined || known.firstOffset < rule.begin || known.oldestTimestamp < rule.since)
+      if (
+        known === undefined ||
+        known.firstOffset < rule.begin ||
+        (known.oldestTimestamp < rule.since && known.firstOffset < neededFrom)
+      )
         yield* this.#clean(segment, rule);
     }
     if (holders === null) return;
@@ -176,13 +183,14 @@ export class PartitionErasure {
   }
 
   /** Whether the active segment may have a record to erase. Only sealed segments can be read and rewritten. */
-  *#mustRoll(holders: Holders | null, { begin, since, ofReports }: ErasureRule): Task<boolean> {
+  *#mustRoll(holders: Holders | null, { begin, since, neededFrom = Infinity, ofReports }: ErasureRule): Task<boolean> {
     const { active, partition, highWatermark } = this.#parts.log;
     if (active === undefined || active.entries === 0) return false;
-    if (ofReports || active.rolled || active.base < begin || active.openedAt < since) return true;
+    if (ofReports || active.rolled || active.base < begin || (active.openedAt < since && active.base < neededFrom))
+      return true;
     if (holders === null) return false;
     for (const range of byWindow({ log: partition, from: active.base, before: highWatermark })) {
-      const held = yield* this.queries.ask(holders, range, false);
+      const held = yield* this.#parts.queries.ask(holders, range, false);
       if (held !== null && (held.unread !== 0 || !holdsAll(held))) return true;
     }
     return false;
@@ -210,11 +218,11 @@ export class PartitionErasure {
     this.#probes = new Map();
     for (const [window, range] of windows) {
       const segments = candidates().filter((segment) => this.#known.get(segment)?.ranges.has(window));
-      let held = yield* this.queries.ask(holders, range, false);
+      let held = yield* this.#parts.queries.ask(holders, range, false);
       if (held === null) continue;
       const probe = `${this.#checksumOf(held, range)} ${held.unread} ${segments.length} ${segments.at(-1)?.end}`;
       const isUnchanged = probes.get(window) === probe;
-      if (!isUnchanged && held.unread !== 0) held = yield* this.queries.ask(holders, range, true);
+      if (!isUnchanged && held.unread !== 0) held = yield* this.#parts.queries.ask(holders, range, true);
       if (held === null) continue;
       if (isUnchanged || ((yield* this.#cleanAll(segments, window, { ...rule, held })) && held.unread === 0))
         this.#probes.set(window, probe);

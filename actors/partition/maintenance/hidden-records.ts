@@ -2,6 +2,7 @@
  * Hides the records that a shortened retention would delete, for as long as it can be taken back. Each replica does that
  * for itself. Replication sees only the log start offset, which follows the former retention and so never goes back.
  */
+
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { expiryWith, uploadedTo } from '../../../src/core/log/partition/retention.ts';
@@ -9,10 +10,11 @@ import { eraseWithinMsOf } from '../../../src/model/erasure.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/shortened-retention.ts';
-import { isTiered, type Topic } from '../../../src/model/topic.ts';
+import { isTiered, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
 import { UNDO_DOCUMENTS, undoEntries } from '../../../src/model/undo.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
+import { waitsNowFor } from './work.ts';
 
 interface Owner {
   readonly log: PartitionLog;
@@ -81,18 +83,24 @@ export class HiddenRecords {
 
   /** The offset below which the topic's present retention would delete. */
   get expiredTo(): number {
+    return this.isKeeping && this.#topic !== undefined ? this.#expiredWith(this.#topic.settings) : 0;
+  }
+
+  #expiredWith(settings: TopicSettings): number {
     const { log } = this.#owner;
-    if (!this.isKeeping || this.#topic === undefined) return 0;
-    const { segmentEnds } = expiryWith(log, this.#topic.settings, (ms) => this.#context.time.retentionTime(ms));
+    const { segmentEnds } = expiryWith(log, settings, (ms) => this.#context.time.retentionTime(ms));
     return segmentEnds.findLast((end) => end <= log.highWatermark && end > log.logStartOffset) ?? 0;
   }
 
+  /** Hides what no consumer may keep. */
   hideExpired(): void {
-    const { log } = this.#owner;
+    const { log, identity, metadata } = this.#owner;
     if (!this.isKeeping || this.#topic === undefined || isReadOnly(this.#topic.mirror)) return;
     const { settings } = this.#topic;
     const inTier = log.remote?.expiredTo(settings) ?? 0;
-    this.#hideTo(Math.max(inTier, settings.keepUnconsumed ? 0 : this.expiredTo));
+    const consumers = waitsNowFor(metadata, identity, settings);
+    const limits = consumers === 'work' ? { ...settings, retentionMs: -1 } : settings;
+    this.#hideTo(Math.max(inTier, consumers === 'all' ? 0 : this.#expiredWith(limits)));
   }
 
   /** Hides the whole segments below an offset that no consumer needs. A tier would still have those that have not expired. */

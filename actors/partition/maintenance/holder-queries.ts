@@ -1,4 +1,5 @@
 /** Asks the coordinators which offsets of a range are still needed. A missing answer keeps everything. */
+
 import type { Address, Context } from '../../../runtime/actor.ts';
 import {
   type HeldOffsets,
@@ -9,7 +10,7 @@ import {
 } from '../../../src/core/log/compaction/held-offsets.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { Holders } from '../../../src/model/erasure.ts';
-import { GROUP_PARTITIONS, id } from '../../../src/model/ids.ts';
+import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queue.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
@@ -24,6 +25,7 @@ import {
 } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import { PopGroups } from './pop-groups.ts';
+import { coordinatorsOf, needsOf } from './work.ts';
 
 interface Owner {
   readonly log: PartitionLog;
@@ -43,9 +45,9 @@ export class HolderQueries {
   readonly #context: Context<Continuation>;
   readonly #owner: Owner;
   readonly #popGroups = new PopGroups();
-  /** Negative, to tell the answers from those for `keepUnconsumed`. */
+  /** Negative, to tell the answers from those for the rounds of retention. */
   #request = 0;
-  #onAnswer: ((answer: RetentionAnswer) => void) | null = null;
+  readonly #onAnswer = new Map<number, (answer: RetentionAnswer) => void>();
 
   constructor(context: Context<Continuation>, owner: Owner) {
     this.#context = context;
@@ -53,50 +55,82 @@ export class HolderQueries {
   }
 
   answered(answer: RetentionAnswer): void {
-    if (answer.request === this.#request) this.#onAnswer?.(answer);
+    this.#onAnswer.get(answer.request)?.(answer);
   }
 
   /** Returns null if a coordinator has not answered, or if the deciding queue does not consume the records. */
   *ask(holders: Holders, range: OffsetRange, readsPages: boolean): Task<Holdings | null> {
-    const { log, identity } = this.#owner;
+    const { log } = this.#owner;
     const coordinators = this.#coordinatorsOf(holders);
     if (coordinators.length === 0) return null;
-    const query: RetentionQuery = {
-      type: 'retentionQuery',
-      request: --this.#request,
-      log: id(range.log),
-      identity,
+    const query = {
+      log: id<PartitionId>(range.log),
       begin: range.from,
       end: range.before,
-      before: 0,
-      expiredBytes: 0,
-      dropBefore: 0,
       popGroups: this.#popGroups.beginRound(),
       erasure: { holders, readsPages, epoch: log.replicated && !holders.ofReports ? log.epoch : 0 },
     };
+    const answers = yield* this.#collect(coordinators, query, readsPages ? READING_TIMEOUT_MS : TIMEOUT_MS);
+    if (answers === null) return null;
     const held = { ...noneHeld(range), unread: 0 };
-    let missing = coordinators.length;
-    let isConsumed = false;
+    for (const answer of answers) {
+      this.#popGroups.answered(answer);
+      hold(held, answer.lowest, range.before);
+      if (answer.erasure?.bits) holdAll(held, answer.erasure.bits);
+      held.unread += answer.erasure?.unread ?? 0;
+    }
+    return answers.some(({ erasure }) => erasure?.isConsumed) && !this.#popGroups.hasLostQueue ? held : null;
+  }
+
+  /** The lowest offset that a queue, a component or an unresolved dead letter needs. */
+  *lowestOfWork(): Task<number> {
+    const { log, identity, metadata } = this.#owner;
+    const end = log.highWatermark;
+    const answers = yield* this.#collect(coordinatorsOf(metadata, 'work'), { begin: 0, end, isWorkOnly: true });
+    return answers === null ? 0 : needsOf(metadata, { identity, end }, answers).lowest;
+  }
+
+  /** How many unfinished messages of queues and components these offsets had. Null if a coordinator has not answered. */
+  *lost(begin: number, end: number): Task<number | null> {
+    const { identity, metadata } = this.#owner;
+    const query = { begin, end, isWorkOnly: true, countsLosses: true } as const;
+    const answers = yield* this.#collect(coordinatorsOf(metadata, 'work'), query);
+    if (answers === null) return null;
+    const { unstarted } = needsOf(metadata, { identity, end }, answers);
+    return answers.reduce((sum, { lost = 0 }) => sum + lost, unstarted.length * (end - begin));
+  }
+
+  *#collect(
+    coordinators: readonly Address<never>[],
+    fields: Partial<RetentionQuery> & Pick<RetentionQuery, 'begin' | 'end'>,
+    timeoutMs = TIMEOUT_MS,
+  ): Task<RetentionAnswer[] | null> {
+    if (coordinators.length === 0) return [];
+    const { log, identity } = this.#owner;
+    const request = --this.#request;
+    const dropsNothing = { before: 0, expiredBytes: 0, dropBefore: 0 };
+    const query: RetentionQuery = {
+      type: 'retentionQuery',
+      request,
+      log: log.partition,
+      identity,
+      ...dropsNothing,
+      ...fields,
+    };
+    const answers: RetentionAnswer[] = [];
     yield* wait((then) => {
       const end = (): void => {
-        if (this.#request !== query.request || this.#onAnswer === null) return;
-        this.#onAnswer = null;
+        if (!this.#onAnswer.delete(request)) return;
         timer.cancel();
         then();
       };
-      const timer = this.#context.after(readsPages ? READING_TIMEOUT_MS : TIMEOUT_MS, end);
-      this.#onAnswer = (answer) => {
-        const { lowest, erasure } = answer;
-        this.#popGroups.answered(answer);
-        hold(held, lowest, range.before);
-        if (erasure?.bits) holdAll(held, erasure.bits);
-        held.unread += erasure?.unread ?? 0;
-        isConsumed ||= erasure?.isConsumed === true;
-        if (--missing === 0) end();
-      };
+      const timer = this.#context.after(timeoutMs, end);
+      this.#onAnswer.set(request, (answer) => {
+        if (answers.push(answer) === coordinators.length) end();
+      });
       for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     });
-    return missing === 0 && isConsumed && !this.#popGroups.hasLostQueue ? held : null;
+    return answers.length === coordinators.length ? answers : null;
   }
 
   #coordinatorsOf({ queue, includesOthers, ofReports }: Holders): Address<never>[] {

@@ -20,12 +20,22 @@ import type { Producers } from '../../../src/core/log/producers/producers.ts';
 import { isPinned, isRestoring } from '../../../src/model/backup.ts';
 import { mayBeErased } from '../../../src/model/erasure.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { Offset } from '../../../src/model/ids.ts';
+import type { Holder } from '../../../src/model/holders.ts';
+import type { Offset, TopicId } from '../../../src/model/ids.ts';
+import type { EmitMetric } from '../../../src/model/metrics.ts';
 import { COPIED_LOGS } from '../../../src/model/mirror/state.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
-import { isCompacted, isTiered, mayExpire, segmentMsOf, type TopicSettings } from '../../../src/model/topic.ts';
+import {
+  isCompacted,
+  isTiered,
+  mayExpire,
+  segmentMsOf,
+  type TopicSettings,
+  type WaitsFor,
+} from '../../../src/model/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
+import type { RetentionAnswer } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity, PartitionRequest, PartitionResponse, Reclaim } from '../contract.ts';
 import type { ReadHandler } from '../read/read-handler.ts';
 import type { OwnerGuard } from '../write/owner-guard.ts';
@@ -34,9 +44,12 @@ import { AppLimit } from './app-limit.ts';
 import { PartitionCompaction } from './compaction.ts';
 import { PartitionErasure } from './erasure.ts';
 import { HiddenRecords } from './hidden-records.ts';
+import { HolderQueries } from './holder-queries.ts';
 import { KeyIndexNotifier } from './key-index-notifier.ts';
+import { RetentionLosses } from './losses.ts';
 import { PartitionScrub } from './scrub.ts';
 import { UnconsumedRetention } from './unconsumed.ts';
+import { mayHaveWork, waitsNowFor } from './work.ts';
 
 export interface MaintenanceParts {
   readonly log: PartitionLog;
@@ -74,7 +87,7 @@ const CHECKED_SETTINGS: readonly (keyof TopicSettings)[] = [
 
 export class PartitionMaintenance {
   readonly compaction: PartitionCompaction;
-  /** Created when the topic first has `keepUnconsumed`. */
+  /** Created when retention first has to wait for consumers. */
   unconsumed: UnconsumedRetention | null = null;
   /** Created once the log may have records to erase. */
   erasure: PartitionErasure | null = null;
@@ -97,6 +110,12 @@ export class PartitionMaintenance {
   /** Log end offset at the last idle check. */
   #endSeen = -1;
   #idleTimer = false;
+  #queries: HolderQueries | null = null;
+  #losses: RetentionLosses | null = null;
+  /** The log's first offset when {@link #countLosses} last ran. */
+  #accountedTo = Number.POSITIVE_INFINITY;
+  /** A command has deleted the records below this offset, so they are no losses. */
+  #trimmedTo = 0;
   readonly #appLimit: AppLimit;
   readonly #hidden: HiddenRecords;
 
@@ -106,6 +125,7 @@ export class PartitionMaintenance {
     this.expires = !parts.log.replicated;
     this.#appLimit = new AppLimit(parts.init.metadata, parts.identity);
     const { log, flushing, writer, reads, producers, init } = parts;
+    reads.holders = () => this.#holders();
     const check = (): void => this.#retainThroughFlush();
     this.#hidden = new HiddenRecords(context, { log, identity: parts.identity, metadata: init.metadata, check });
     this.#hidden.follow();
@@ -117,6 +137,7 @@ export class PartitionMaintenance {
   }
 
   begin(): void {
+    this.#accountedTo = this.#parts.log.firstOffset;
     this.used();
     this.#prepareErasure();
     this.#retainLater();
@@ -145,10 +166,66 @@ export class PartitionMaintenance {
     this.erasure = new PartitionErasure(this.#context, {
       ...this.#parts,
       compaction: this.compaction,
+      queries: this.#holderQueries,
       deleteBefore: (offset) => {
         if (this.expires && !this.#keepsRecords) this.advanceLogStart(offset);
       },
     });
+  }
+
+  get #holderQueries(): HolderQueries {
+    const { log, identity, init } = this.#parts;
+    this.#queries ??= new HolderQueries(this.#context, { log, identity, metadata: init.metadata });
+    return this.#queries;
+  }
+
+  answered(answer: RetentionAnswer): void {
+    this.unconsumed?.answered(answer);
+    this.#queries?.answered(answer);
+  }
+
+  get #waitsFor(): WaitsFor {
+    const { log, identity, init } = this.#parts;
+    return waitsNowFor(init.metadata, identity, log.settings);
+  }
+
+  /** The tier's age limit spares the records from this offset on. */
+  get neededFrom(): number {
+    return this.#waitsFor === 'work' ? (this.unconsumed?.neededFrom ?? 0) : Number.POSITIVE_INFINITY;
+  }
+
+  /** The consumers for which retention waits. Also asks them again, because someone may be about to free the records. */
+  #holders(): readonly Holder[] {
+    const holders = (this.expires && this.#waitsFor !== 'none' && this.unconsumed?.holders) || [];
+    if (holders.length > 0) this.unconsumed?.request();
+    return holders;
+  }
+
+  metrics(emit: EmitMetric, topic: TopicId): void {
+    const lost = this.#losses?.recent.at(this.#context.monotonic());
+    if (lost) emit('topic_recent_discards', [topic], lost);
+    if (!this.expires || !this.unconsumed?.holders.length || this.#waitsFor === 'none') return;
+    for (const { kind, name } of this.unconsumed.holders)
+      emit('topic_held_bytes', [topic, kind, name], this.unconsumed.heldBytes);
+  }
+
+  /** Call when records are deleted other than by retention. */
+  noteTrim(offset: number): void {
+    this.#trimmedTo = Math.max(this.#trimmedTo, Math.min(offset, this.#parts.log.highWatermark));
+  }
+
+  #countLosses(): void {
+    const { log, identity, init, mirror } = this.#parts;
+    const begin = Math.max(this.#accountedTo, this.#trimmedTo);
+    this.#accountedTo = log.firstOffset;
+    if (identity === null || begin >= log.firstOffset || !this.expires || mirror.isReadOnly) return;
+    if (!mayHaveWork(init.metadata, identity)) return;
+    this.#losses ??= new RetentionLosses(
+      this.#context,
+      this.#holderQueries,
+      () => init.metadata.topic(identity.topic)?.name,
+    );
+    this.#losses.deleted(begin, log.firstOffset);
   }
 
   /** Whole segments of reports cannot expire, because some reports may belong to unfinished jobs. */
@@ -217,7 +294,8 @@ export class PartitionMaintenance {
     this.#forgetAborted();
     this.#chargeHeap();
     if (this.#parts.log.settings.keepUnconsumed) this.#rollForApp();
-    if (this.#parts.log.settings.keepUnconsumed && this.expires) this.#retainUnconsumed();
+    if (this.expires && (this.#parts.log.settings.keepUnconsumed || this.unconsumed !== null)) this.#retainUnconsumed();
+    if (this.#parts.log.firstOffset !== this.#accountedTo) this.#countLosses();
     if (this.#parts.log.settings.keyIndex) this.#keyIndex ??= new KeyIndexNotifier(this.#context, this.#parts.log);
     this.#keyIndex?.advance();
     if (!this.#warnedOfFuture) this.#warnOfFutureTimestamp();
@@ -283,6 +361,8 @@ export class PartitionMaintenance {
     this.compaction.sweep(() => {
       this.#saveEstimatedAges();
       this.#retainThroughFlush();
+      // Only the store knows which of its objects have expired.
+      if (isTiered(this.#parts.log.settings) && this.expires && this.#waitsFor === 'work') this.#waiting.request(true);
       this.compaction.runIfDue();
       this.#retainLater();
     });
@@ -304,9 +384,16 @@ export class PartitionMaintenance {
     const isKnown = this.#hidden.follow();
     if (isKnown && !this.#hasReports) this.#hidden.hideExpired();
     if (isKnown && this.expires) this.#release();
-    const expires = isKnown && !this.#hasReports && this.expires && !log.settings.keepUnconsumed && !mirror.isReadOnly;
-    this.#forget(retain(log, time.now(), expires, (limitMs) => time.retentionTime(limitMs)));
-    this.unconsumed?.request();
+    const clock = (limitMs: number): number => time.retentionTime(limitMs);
+    const consumers = this.#waitsFor;
+    const expires = isKnown && !this.#hasReports && this.expires && consumers !== 'all' && !mirror.isReadOnly;
+    // Queues and components read a tiered record from the store, so the local copy need not wait for them.
+    const asks = expires && consumers === 'work' && !isTiered(log.settings);
+    this.#forget(retain(log, time.now(), asks ? 'by size' : expires, clock));
+    const hasExpired =
+      (asks && expiredBefore(log, clock) > log.logStartOffset) || this.#hidden.expiredTo > log.readableFrom;
+    if (this.expires && consumers !== 'none' && (consumers === 'all' || hasExpired || this.unconsumed !== null))
+      this.#waiting.request();
     this.#segmentsSeen = log.segments.length;
   }
 
@@ -332,6 +419,11 @@ export class PartitionMaintenance {
   }
 
   #retainUnconsumed(): void {
+    const { log, init } = this.#parts;
+    if (log.settings.keepUnconsumed !== false && !isRestoring(init.metadata.documents)) this.#waiting.advance();
+  }
+
+  get #waiting(): UnconsumedRetention {
     const { log, identity, init } = this.#parts;
     this.unconsumed ??= new UnconsumedRetention(this.#context, {
       log,
@@ -345,7 +437,7 @@ export class PartitionMaintenance {
         this.#segmentsSeen = log.segments.length;
       },
     });
-    if (!isRestoring(init.metadata.documents)) this.unconsumed.advance();
+    return this.unconsumed;
   }
 
   #deleteConsumed(offset: number): void {
@@ -384,6 +476,7 @@ export class PartitionMaintenance {
 
   advanceLogStart(offset: Offset): void {
     const { log, flushing } = this.#parts;
+    this.noteTrim(offset);
     this.#forget(trim(log, offset));
     if (flushing.beginOnDisk < log.logStartOffset) flushing.manifestDue();
   }

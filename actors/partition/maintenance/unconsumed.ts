@@ -1,24 +1,20 @@
 /**
- * Retention for topics with `keepUnconsumed`. Before a segment is deleted, every group and queue coordinator is asked
- * for the lowest offset that it needs. A missing answer keeps everything.
+ * Retention that waits for consumers. Before a segment is deleted, the coordinators of those consumers are asked for the
+ * lowest offset that they need. A missing answer keeps everything.
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { boundaryKeeping, expiredBefore, rollToReclaim } from '../../../src/core/log/partition/retention.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
+import { HOLDERS_MAX, type Holder } from '../../../src/model/holders.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { coordinatorAddress } from '../../coordinator/contract.ts';
+import { waitsFor } from '../../../src/model/topic.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
-import { leaderAddress } from '../../messaging/leaders.ts';
-import {
-  queueCoordinatorAddress,
-  type RetentionAnswer,
-  type RetentionQuery,
-} from '../../queue-coordinator/contract.ts';
+import type { RetentionAnswer, RetentionQuery } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import { PopGroups } from './pop-groups.ts';
+import { coordinatorsOf, needsOf } from './work.ts';
 
 export interface UnconsumedOwner {
   readonly log: PartitionLog;
@@ -38,9 +34,8 @@ interface Round {
   readonly isEarly: boolean;
   /** The answers may then lack consumers that have arrived since, as in a promotion. */
   readonly wasKept: boolean;
-  missing: number;
-  lowest: number;
-  counted: number;
+  readonly coordinators: number;
+  readonly answers: RetentionAnswer[];
 }
 
 /** The pause between rounds. Producers can exceed `unconsumedBytesMax` for this long. */
@@ -51,6 +46,10 @@ const NEAR_LIMIT = 0.75;
 const EARLY_SEGMENTS = 2;
 
 export class UnconsumedRetention {
+  /** Some of the consumers that needed expired records in the last round. */
+  holders: readonly Holder[] = [];
+  /** The size of the expired records that they keep. */
+  heldBytes = 0;
   readonly #context: Context<Continuation>;
   readonly #owner: UnconsumedOwner;
   readonly #popGroups = new PopGroups();
@@ -59,6 +58,7 @@ export class UnconsumedRetention {
   #pausing = false;
   #requested = false;
   #isEarly = false;
+  #isForced = false;
   #rollsAnySize = false;
   #guestBytesMax = Number.POSITIVE_INFINITY;
   /** The results of the last complete round. */
@@ -83,9 +83,15 @@ export class UnconsumedRetention {
     );
   }
 
-  /** Asks for a round if any segment has expired. */
-  request(): void {
+  /** No consumer needed a record below this offset in the last round. */
+  get neededFrom(): number {
+    return this.#lowest;
+  }
+
+  /** Asks for a round if any segment has expired, or in any case if `isForced`. */
+  request(isForced = false): void {
     this.#requested = true;
+    this.#isForced ||= isForced;
   }
 
   /**
@@ -108,34 +114,45 @@ export class UnconsumedRetention {
     this.#requested = false;
     const expired = expiredBefore(log, (limitMs) => this.#context.time.retentionTime(limitMs));
     const hidden = this.#owner.expiredTo();
-    if (nearLimit || this.#isEarly || expired > log.logStartOffset || hidden > log.readableFrom)
+    if (nearLimit || this.#isEarly || this.#isForced || expired > log.logStartOffset || hidden > log.readableFrom)
       this.#begin(Math.max(expired, hidden), nearLimit, this.#isEarly);
+    else this.holders = [];
     this.#isEarly = false;
+    this.#isForced = false;
   }
 
   answered(answer: RetentionAnswer): void {
-    const { request, lowest, counted = lowest } = answer;
     const round = this.#round;
-    if (round?.query.request !== request) return;
-    round.lowest = Math.min(round.lowest, lowest);
-    round.counted = Math.min(round.counted, counted);
+    if (round?.query.request !== answer.request) return;
     this.#popGroups.answered(answer);
-    if (--round.missing > 0) return;
+    if (round.answers.push(answer) === round.coordinators) this.#finish(round);
+  }
+
+  #finish(round: Round): void {
+    const { log, metadata } = this.#owner;
     this.#round = null;
-    if (this.#popGroups.hasLostQueue || (round.wasKept && !this.#owner.isKept())) {
+    const isOutdated = round.query.isWorkOnly && waitsFor(log.settings) === 'all';
+    if (this.#popGroups.hasLostQueue || isOutdated || (round.wasKept && !this.#owner.isKept())) {
       this.request();
       return;
     }
-    this.#lowest = round.lowest;
-    this.#counted = round.counted;
-    this.#overLimit = this.#bytesFrom(round.counted) - this.#bytesFrom(round.query.end) > this.#bytesMax;
     const { end, dropBefore } = round.query;
-    this.#owner.deleteBefore(Math.min(round.lowest, round.isEarly ? end : Math.max(round.expired, dropBefore)));
-    const { log } = this.#owner;
+    const needs = needsOf(metadata, round.query, round.answers);
+    const lowest =
+      needs.unstarted.length > 0 ? Math.min(dropBefore, ...round.answers.map((one) => one.lowest)) : needs.lowest;
+    this.#lowest = lowest;
+    this.#counted = Math.min(
+      needs.unstarted.length > 0 ? lowest : end,
+      ...round.answers.map((one) => one.counted ?? one.lowest),
+    );
+    this.#overLimit = this.#bytesFrom(this.#counted) - this.#bytesFrom(end) > this.#bytesMax;
+    this.#owner.deleteBefore(Math.min(lowest, round.isEarly ? end : Math.max(round.expired, dropBefore)));
+    this.heldBytes = Math.max(0, Math.round(this.#bytesFrom(0) - this.#bytesFrom(round.expired)));
+    this.holders = this.heldBytes > 0 && !round.wasKept ? needs.holders.slice(0, HOLDERS_MAX) : [];
     // Only sealed segments are offered for relocation, so one forgotten message would pin an active one among the first.
-    const unneededTo = log.segments.length <= EARLY_SEGMENTS ? log.logEndOffset : round.lowest;
+    const unneededTo = log.segments.length <= EARLY_SEGMENTS ? log.logEndOffset : lowest;
     if (round.isEarly)
-      rollToReclaim(log, unneededTo, this.#context.now(), this.#rollsAnySize && round.lowest > (log.active?.base ?? 0));
+      rollToReclaim(log, unneededTo, this.#context.now(), this.#rollsAnySize && lowest > (log.active?.base ?? 0));
     this.#pausing = true;
     this.#context.after(ROUND_INTERVAL_MS, () => {
       this.#pausing = false;
@@ -151,7 +168,8 @@ export class UnconsumedRetention {
     const early = isEarly && identity !== null ? ((log.segments[EARLY_SEGMENTS] ?? log.active)?.base ?? 0) : 0;
     const before = Math.max(usual, early);
     const shares = early > usual ? Math.max(1, queueLogs.length) : 1;
-    const mayDrop = log.settings.unconsumedOverflow === 'drop-oldest';
+    const consumers = waitsFor(log.settings);
+    const mayDrop = consumers === 'all' && log.settings.unconsumedOverflow === 'drop-oldest';
     const guestsDropBefore = mayDrop && isEarly ? boundaryKeeping(log, this.#guestBytesMax) : 0;
     const query: RetentionQuery = {
       type: 'retentionQuery',
@@ -164,16 +182,13 @@ export class UnconsumedRetention {
       expiredBytes: (this.#bytesFrom(this.#lowest) - this.#bytesFrom(before)) / shares,
       dropBefore: mayDrop && this.#overLimit ? boundaryKeeping(log, this.#bytesMax) : 0,
       popGroups: this.#popGroups.beginRound(),
+      isWorkOnly: consumers !== 'all',
       ...(guestsDropBefore > 0 && { guestsDropBefore }),
     };
-    const coordinators: Address<never>[] = queueLogs.map((key) =>
-      leaderAddress(metadata, key, queueCoordinatorAddress),
-    );
-    for (let key = 1; identity !== null && key <= GROUP_PARTITIONS; key++)
-      coordinators.push(leaderAddress(metadata, key, coordinatorAddress));
+    const coordinators = coordinatorsOf(metadata, identity === null ? 'none' : consumers);
     const wasKept = this.#owner.isKept();
-    const { end } = query;
-    this.#round = { query, expired, isEarly, wasKept, missing: coordinators.length, lowest: end, counted: end };
+    this.#round = { query, expired, isEarly, wasKept, coordinators: coordinators.length, answers: [] };
+    if (coordinators.length === 0 && identity !== null) return void this.#finish(this.#round);
     for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     this.#context.after(ROUND_TIMEOUT_MS, () => {
       if (this.#round?.query !== query) return;
@@ -183,8 +198,8 @@ export class UnconsumedRetention {
   }
 
   get #bytesMax(): number {
-    const { unconsumedBytesMax = -1 } = this.#owner.log.settings;
-    return unconsumedBytesMax < 0 ? Number.POSITIVE_INFINITY : unconsumedBytesMax;
+    const { keepUnconsumed, unconsumedBytesMax = -1 } = this.#owner.log.settings;
+    return !keepUnconsumed || unconsumedBytesMax < 0 ? Number.POSITIVE_INFINITY : unconsumedBytesMax;
   }
 
   /** Assumes that the records of a segment have equal sizes. */

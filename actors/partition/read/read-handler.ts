@@ -28,6 +28,7 @@ import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
 import type { Codecs } from '../../../src/model/batch-policy.ts';
 import { endOfEpoch, epochAt, epochRefusal } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import type { Holder } from '../../../src/model/holders.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
@@ -78,6 +79,8 @@ export class ReadHandler {
   readonly timestamps: MeasuredTimestamps;
   /** Returns true if the remote store serves the read. */
   readRemote: ((message: Request<'read'>, from: Address) => boolean) | null = null;
+  /** The consumers for which retention is waiting. */
+  holders: () => readonly Holder[] = () => [];
   /** Set on a replica: whether damaged batches may still be repaired from its peers. */
   awaitsRepair: (() => boolean) | null = null;
   readonly #opened: Offset;
@@ -549,6 +552,7 @@ export class ReadHandler {
     replicas?: readonly ReplicaProgress[],
   ): void {
     const { request, settings } = asked;
+    const holders = this.holders();
     const { firstOffset: begin, durable, logEndOffset: appended, segments, hiddenTo } = this.#log;
     const damaged = [...this.#log.damaged, ...this.#transactions.unresolved].sort((a, b) => a[0] - b[0]);
     const end = this.#stable;
@@ -564,6 +568,7 @@ export class ReadHandler {
       segments: segments.filter((segment) => segment.end > hiddenTo || segment === segments.at(-1)).length,
       activeFrom: segments.at(-1)?.base ?? begin,
       ...(replicas && { replicas }),
+      ...(holders.length > 0 && { holders }),
       ...(this.#transactions.hasMarkers && { hasMarkers: true }),
       ...(settings && { expiry: expiryWith(this.#log, settings, (ms) => this.#context.time.retentionTime(ms)) }),
       damaged: damaged.map(([first, behind]) => [id<Offset>(first), id<Offset>(behind - 1)] as const),

@@ -123,7 +123,9 @@ export class PartitionRemote implements RemoteBounds {
   serve(message: PartitionRequest, from: Address): boolean {
     if (!isTiered(this.#parts.log.settings)) return false;
     if (message.type === 'find') return this.#requests.find(message, from);
-    return message.type === 'trim' && this.#requests.trim(message, from);
+    if (message.type !== 'trim') return false;
+    this.#parts.maintenance.noteTrim(message.offset);
+    return this.#requests.trim(message, from);
   }
 
   /** Runs after each turn. */
@@ -178,6 +180,7 @@ export class PartitionRemote implements RemoteBounds {
         logEnd,
         uploadTo,
         keepFrom,
+        ...(target === this.#tier && { neededFrom: maintenance.neededFrom }),
         backlogBytes,
         ...(hides && { hides }),
       },

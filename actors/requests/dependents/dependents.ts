@@ -31,8 +31,11 @@ function* ofTopic(context: RequestContext, request: DependentsRequest): Task<Res
   const absent = formerId === undefined || context.metadata.topic(formerId) ? ABSENT : formerId;
   const survey = new Survey(context);
   const topic = yield* wait<Result<Topic>>((resume) => context.topics.byName(name, false, resume));
-  if (topic.ok) yield* survey.addTopics([topic.value]);
-  else if (!mayBeAbsent || topic.fault.code !== 'UNKNOWN_TOPIC') return topic;
+  if (topic.ok) {
+    const partitions = yield* survey.measure([topic.value]);
+    yield* survey.addTopics([topic.value], partitions);
+    survey.noteHolders(topic.value, partitions);
+  } else if (!mayBeAbsent || topic.fault.code !== 'UNKNOWN_TOPIC') return topic;
   else survey.add(...(yield* survey.backlogs([{ id: absent, name }], [], true)).dependents);
   return ok(survey.result());
 }

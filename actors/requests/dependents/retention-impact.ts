@@ -1,6 +1,7 @@
 /** Counts what a change of topic settings deletes, and for whom. */
 
 import {
+  type Backlogs,
   type Dependent,
   droppedFor,
   handlesMessages,
@@ -8,10 +9,11 @@ import {
   NO_ANSWER,
   type OffsetSpan,
 } from '../../../src/model/dependents.ts';
+import { deadLettersIn } from '../../../src/model/holders.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
 import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
-import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
+import { isCompacted, type Topic, type TopicSettings, waitsFor } from '../../../src/model/topic.ts';
 import { topicLosses } from '../../../src/model/topic-losses.ts';
 import type { Task } from '../../messaging/task.ts';
 import { lengthOf, type Measured, type Survey } from './survey.ts';
@@ -35,6 +37,7 @@ export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): T
   );
   if (lowered.size === 0) return NO_IMPACT;
   noteLosses(survey, lowered);
+  yield* noteErasure(survey, lowered);
   const topics = [...lowered.keys()];
   const partitions = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
   const topicsWith = (spans: readonly OffsetSpan[]): Topic[] => {
@@ -42,11 +45,17 @@ export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): T
     return topics.filter(({ id }) => ids.has(id));
   };
 
-  const keeping = new Set(topics.flatMap((topic) => (lowered.get(topic)?.keepUnconsumed ? topic.id : [])));
-  const guarded = partitions.filter((part) => keeping.has(part.topic) && spanToDelete(part).before > part.begin);
-  const { lowest = [] } = guarded.length === 0 ? {} : yield* survey.backlogs(topicsWith(guarded), guarded, false);
   const needed = new Map<number, number>();
-  for (const [log, offset] of lowest) needed.set(log, Math.min(offset, needed.get(log) ?? offset));
+  for (const consumers of ['all', 'work'] as const) {
+    const keeping = topics.filter((topic) => waitsFor(lowered.get(topic) as TopicSettings) === consumers);
+    const ids = new Set(keeping.map(({ id }) => id));
+    const guarded = partitions.filter((part) => ids.has(part.topic) && spanToDelete(part).before > part.begin);
+    for (const [log, offset] of yield* lowestNeeded(survey, topicsWith(guarded), guarded, consumers === 'work'))
+      needed.set(log, Math.min(offset, needed.get(log) ?? offset));
+    // Unless keepUnconsumed is true, the size limit waits for no consumer.
+    for (const { log, expiry } of consumers === 'work' ? guarded : [])
+      if (needed.has(log)) needed.set(log, Math.max(needed.get(log) ?? 0, expiry?.excessBefore ?? 0));
+  }
 
   const spans = partitions.map((part) => spanToDelete(part, needed.get(part.log))).filter((s) => s.before > s.begin);
   const dependents = spans.length === 0 ? [] : yield* survey.consumers(topicsWith(spans), spans, false);
@@ -61,7 +70,38 @@ export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): T
   return impactOf(survey, lengthOf(spans));
 }
 
-/** Retention deletes whole segments. `needed` is the lowest offset that `keepUnconsumed` protects. */
+/** Dead letters that have never been listed have no queue, and are all needed. */
+function* lowestNeeded(
+  survey: Survey,
+  topics: readonly Topic[],
+  spans: readonly OffsetSpan[],
+  isWorkOnly: boolean,
+): Task<Backlogs['lowest']> {
+  if (spans.length === 0) return [];
+  const { lowest, dependents } = yield* survey.backlogs(topics, spans, false, isWorkOnly);
+  const isListed = (topic: Topic, owner: string): boolean =>
+    dependents.some(({ kind, name }) => (kind === 'dead letters' ? name === owner : name === topic.name));
+  const unlisted = topics.filter((topic) => {
+    const letters = deadLettersIn(survey.documents, topic.name);
+    return letters !== undefined && !isListed(topic, letters.name);
+  });
+  const whole = spans.filter(({ topic }) => unlisted.some(({ id }) => id === topic));
+  return [...lowest, ...whole.map(({ log, begin }) => [log, begin] as const)];
+}
+
+/** `eraseWithinMs` erases finished messages only where a queue decides what is finished. */
+function* noteErasure(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>): Task {
+  for (const [topic, { eraseWithinMs }] of lowered) {
+    if (eraseWithinMs === topic.settings.eraseWithinMs) continue;
+    const { dependents } = yield* survey.backlogs([topic], [], false);
+    if (!dependents.some(({ kind }) => kind === 'queue' || kind === 'dead letters'))
+      survey.note(
+        `No queue reads ${topic.name}, so its messages are erased only once they have expired or were deleted. Shorten retentionMs to erase them sooner.`,
+      );
+  }
+}
+
+/** Retention deletes whole segments. `needed` is the lowest offset for which it waits. */
 function spanToDelete({ expiry, ...span }: Measured, needed = Number.POSITIVE_INFINITY): OffsetSpan {
   const { segmentEnds = [], overflowBefore = 0 } = expiry ?? {};
   const expired = segmentEnds.findLast((end) => end <= needed) ?? 0;

@@ -2,6 +2,7 @@
  * Collects what depends on topics from the partitions, the coordinators, the schedulers and the metadata. An actor that
  * does not answer in time becomes a note, so a survey always ends with a result.
  */
+
 import { CLUSTER, type ResourceType } from '../../../src/model/access.ts';
 import { mapsExchange, qualifiedName, vhostOf } from '../../../src/model/amqp/mapping.ts';
 import { componentsOf, consumesTopic } from '../../../src/model/components.ts';
@@ -16,10 +17,11 @@ import {
   type OffsetSpan,
 } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
+import { deadLetterOwners, holderText } from '../../../src/model/holders.ts';
 import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
+import type { Documents } from '../../../src/model/metadata/documents.ts';
 import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
-import { definitionOf, QUEUE_DOCUMENTS } from '../../../src/model/named-queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { GroupsReply } from '../../../src/requests/groups.ts';
 import type { CountScheduledReply } from '../../../src/requests/scheduling.ts';
@@ -45,7 +47,7 @@ const MARKERS = 'The counts include the markers that end transactions, so they c
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 /** A partition with all of its offsets. */
-export type Measured = OffsetSpan & Pick<Described, 'expiry' | 'sizeBytes' | 'end' | 'durable'>;
+export type Measured = OffsetSpan & Pick<Described, 'expiry' | 'holders' | 'sizeBytes' | 'end' | 'durable'>;
 
 export class Survey {
   readonly #context: RequestContext;
@@ -54,6 +56,10 @@ export class Survey {
 
   constructor(context: RequestContext) {
     this.#context = context;
+  }
+
+  get documents(): Documents {
+    return this.#context.metadata.documents;
   }
 
   add(...dependents: readonly Dependent[]): void {
@@ -114,7 +120,7 @@ export class Survey {
             { type: 'describe', ...(settingsOf && { settings: settingsOf(topic) }) },
             (response) => {
               if (response.type === 'refused') return then({ ok: false, fault: response.fault });
-              const { begin, appended: before, expiry, hasMarkers, sizeBytes, end, durable } = response;
+              const { begin, appended: before, expiry, holders, hasMarkers, sizeBytes, end, durable } = response;
               if (hasMarkers && before > begin) this.note(MARKERS);
               then(
                 ok({
@@ -127,6 +133,7 @@ export class Survey {
                   end,
                   durable,
                   ...(expiry && { expiry }),
+                  ...(holders && { holders }),
                 }),
               );
             },
@@ -140,8 +147,13 @@ export class Survey {
   }
 
   /** What the groups, queues, sessions and components that read the topics still need of the spans. */
-  *backlogs(topics: BacklogQuery['topics'], spans: readonly OffsetSpan[], isWhole: boolean): Task<Backlogs> {
-    if (spans.length <= SPANS_PER_QUERY) return yield* this.#queryBacklogs(topics, spans, isWhole);
+  *backlogs(
+    topics: BacklogQuery['topics'],
+    spans: readonly OffsetSpan[],
+    isWhole: boolean,
+    isWorkOnly = false,
+  ): Task<Backlogs> {
+    if (spans.length <= SPANS_PER_QUERY) return yield* this.#queryBacklogs(topics, spans, isWhole, isWorkOnly);
     const rounds: Backlogs[] = [];
     for (let at = 0; at < spans.length; at += SPANS_PER_QUERY) {
       const part = spans.slice(at, at + SPANS_PER_QUERY);
@@ -151,6 +163,7 @@ export class Survey {
           topics.filter((topic) => ids.has(topic.id)),
           part,
           false,
+          isWorkOnly,
         ),
       );
     }
@@ -163,7 +176,12 @@ export class Survey {
     };
   }
 
-  *#queryBacklogs(topics: BacklogQuery['topics'], spans: readonly OffsetSpan[], isWhole: boolean): Task<Backlogs> {
+  *#queryBacklogs(
+    topics: BacklogQuery['topics'],
+    spans: readonly OffsetSpan[],
+    isWhole: boolean,
+    isWorkOnly: boolean,
+  ): Task<Backlogs> {
     const context = this.#context;
     const query = {
       topics: topics.map(({ id, name }) => ({ id, name })),
@@ -171,6 +189,7 @@ export class Survey {
         before > begin ? { topic, partition, log, begin, before } : [],
       ),
       isWhole,
+      isWorkOnly,
     };
     const command = { call: 'queueCommand', extension: BACKLOGS_COMMAND, scope: '', command: query } as const;
     const ofQueues = (yield* this.#askAll<PartitionId, unknown>(
@@ -232,7 +251,7 @@ export class Survey {
   /** Like {@link backlogs}, with the dead letters that have never been listed, which therefore have no queue. */
   *consumers(topics: readonly Topic[], spans: readonly OffsetSpan[], isWhole: boolean): Task<Dependent[]> {
     const dependents = [...(yield* this.backlogs(topics, spans, isWhole)).dependents];
-    const owners = this.#deadLetterOwners();
+    const owners = deadLetterOwners(this.#context.metadata.documents);
     for (const topic of topics) {
       const name = owners.get(topic.name);
       if (name === undefined || dependents.some((one) => one.kind === 'dead letters' && one.name === name)) continue;
@@ -245,23 +264,22 @@ export class Survey {
     return dependents;
   }
 
+  /** Names the consumers for which the topic's retention is waiting. */
+  noteHolders({ name }: Topic, partitions: readonly Measured[]): void {
+    const all = partitions.flatMap(({ holders = [] }) => holders.map((one) => ({ ...one, unconsumed: 0 })));
+    for (const one of this.shown(all))
+      this.note(
+        one.consumers ? `Retention of ${name} waits for a consumer that is not named here.` : holderText(one, name),
+      );
+  }
+
   /** Adds everything that depends on the topics, and returns the number of their offsets. */
-  *addTopics(topics: readonly Topic[]): Task<number> {
-    const spans = yield* this.measure(topics);
+  *addTopics(topics: readonly Topic[], measured?: readonly Measured[]): Task<number> {
+    const spans = measured ?? (yield* this.measure(topics));
     for (const dependent of yield* this.consumers(topics, spans, true)) this.add(dependent);
     for (const topic of topics) this.add(...linksOf(topic));
     yield* this.addSchedules(topics);
     return lengthOf(spans);
-  }
-
-  /** By topic: a queue, or the group of a component, whose dead letters it holds. */
-  #deadLetterOwners(): Map<string | undefined, string> {
-    const { documents } = this.#context.metadata;
-    const queues = documents.list(QUEUE_DOCUMENTS).map(({ key }) => definitionOf(documents, key));
-    return new Map([
-      ...componentsOf(documents).all.map(({ deadLetterTopic, group }) => [deadLetterTopic, group] as const),
-      ...queues.map(({ settings, name }) => [settings.deadLetterTopic, name] as const),
-    ]);
   }
 }
 

@@ -8,8 +8,8 @@ import { assert, unreachable } from '../../model/assert.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type TopicId } from '../../model/ids.ts';
 import type { Quotas } from '../../model/metadata/quotas.ts';
 import { SharedMetadata } from '../../model/metadata/shared-metadata.ts';
-import { remoteLogsOf, TOPIC_DEFAULTS, type Topic } from '../../model/topic.ts';
-import { type AlteredDefaults, DEFAULTS_SCOPES, UNALTERED } from '../../model/topic-defaults.ts';
+import { remoteLogsOf, type Topic } from '../../model/topic.ts';
+import { type AlteredDefaults, DEFAULTS_SCOPES, fromStored, UNALTERED } from '../../model/topic-defaults.ts';
 import { Usage } from '../../model/usage.ts';
 import type { CatalogRecord } from './record.ts';
 import { afterDefaults } from './shortened-topics.ts';
@@ -107,8 +107,7 @@ export class Catalog {
   apply(record: CatalogRecord): void {
     switch (record.type) {
       case 'topic':
-        // A topic stored by an earlier release lacks the settings that were added since.
-        this.#put({ ...record.topic, settings: { ...TOPIC_DEFAULTS, ...record.topic.settings } });
+        this.#put(fromStored(record.topic));
         break;
       case 'topicGone':
         this.#drop(record.id);

@@ -35,6 +35,7 @@ import {
   effectiveDefaults,
   namesOf,
   picked,
+  withDiscardMark,
 } from '../../model/topic-defaults.ts';
 import { undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
@@ -244,7 +245,7 @@ function store(
   const logs = remoteLogsOf(changed.settings, count);
   const hadLogs = before === undefined ? 0 : remoteLogsOf(before.settings, had);
   const user = changed.createdBy ?? (count > had || logs > hadLogs ? allowance?.user : undefined);
-  const topic = user === undefined ? changed : { ...changed, createdBy: user };
+  const topic = withDiscardMark(user === undefined ? changed : { ...changed, createdBy: user });
   const charged = allowance && user !== undefined ? { user, share: allowance.share } : undefined;
   const counted = before?.createdBy === undefined ? 0 : 1;
   const exceeded =
@@ -322,7 +323,7 @@ function alter(catalog: Catalog, change: Alter, defaults: TopicDefaults, now: nu
   if (error !== null) return { ok: false, fault: error };
   if (count < had) return failed('INVALID_SETTING', `${change.name} has ${had} partitions; their number can only grow`);
   // Older records do not list the topic's overrides. Treat each setting that differs from the default as one.
-  const owned = before.own ?? namesOf(differences(inForce, before.settings));
+  const owned = before.own ?? namesOf(before.settings).filter((name) => before.settings[name] !== inForce[name]);
   const kept = owned.filter((name) => !byDefault.includes(name));
   // The engine is immutable, so repeating it does not create an override.
   const given = namesOf(settings.value).filter((name) => name !== 'engine' && !kept.includes(name));

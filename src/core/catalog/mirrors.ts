@@ -185,7 +185,7 @@ function follow(
 ): Result<CatalogDecision> {
   if (!mayFollow(catalog, link)) return failed('INVALID_REQUEST', `the mirror ${link.name} is not copying`);
   const inForce = effectiveDefaults(defaults.settings, catalog.defaults);
-  const byDefault = inherited.filter((name) => given.settings[name] === inForce[name]);
+  const byDefault = inherited.filter((name) => (given.settings[name] ?? inForce[name]) === inForce[name]);
   const own = namesOf(given.settings).filter((name) => !byDefault.includes(name));
   const change = { ...given, settings: picked(given.settings, own) };
   const before = catalog.topic(change.name);

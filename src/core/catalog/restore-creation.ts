@@ -5,7 +5,7 @@ import { ok, type Result } from '../../model/faults.ts';
 import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf } from '../../model/features.ts';
 import { restoreLink } from '../../model/mirror/link.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
-import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
+import { effectiveDefaults, namesOf, picked, withoutInheritedDiscarding } from '../../model/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { decideChange, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
@@ -36,10 +36,12 @@ export const withOwnSettings = (topic: Topic, settings: Partial<TopicSettings>):
 /** @param feature the stored feature whose marker must precede the topic's record. */
 export function createRestored(
   catalog: Catalog,
-  { name, partitions, own, grownAt, settings: all }: Model,
+  model: Model,
   { backup, defaults, now, configText }: Creation,
   feature: 'mirrors' | 'undo' = 'mirrors',
 ): Result<{ readonly markers: readonly CatalogRecord[]; readonly topic: Topic }> {
+  const { name, partitions, own, grownAt } = model;
+  const all = withoutInheritedDiscarding(model);
   const inherited = effectiveDefaults(defaults.settings, catalog.defaults);
   const settings = picked(
     all,

@@ -3,7 +3,7 @@
 import type { TopicId } from '../../model/ids.ts';
 import { afterChange, RETENTION_SETTINGS, type Starts } from '../../model/shortened-retention.ts';
 import type { Topic } from '../../model/topic.ts';
-import { applyDefaults, effectiveDefaults, picked } from '../../model/topic-defaults.ts';
+import { applyDefaults, effectiveDefaults } from '../../model/topic-defaults.ts';
 import { type RetentionUndo, undoEntry, undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import type { TopicDefaults } from './decide.ts';
@@ -63,5 +63,9 @@ function formerDefaults(
 ) {
   const names = RETENTION_SETTINGS.filter((name) => name in changed);
   const settings = Object.fromEntries(names.map((name) => [name, altered[scope][name] ?? null]));
-  return { change: { scope, settings }, before: picked(effectiveDefaults(set, altered), names) };
+  const inForce = effectiveDefaults(set, altered);
+  return {
+    change: { scope, settings },
+    before: Object.fromEntries(names.map((name) => [name, inForce[name] ?? null])),
+  };
 }

@@ -49,6 +49,8 @@ export interface QueueEnvironment {
   readonly rerouting: boolean;
   /** Adds to the sums over all queues, for metrics. */
   count(total: keyof QueueTotals, messages: number): void;
+  /** A time to live or a length limit has discarded messages without a dead letter. */
+  lose(queue: Queue, messages: number): void;
   random(): number;
   /** Whether queue memory, or the share of the queue's user, is used up. */
   isFullFor(queue: Queue): boolean;
@@ -876,8 +878,10 @@ export class Queue {
   discard(slot: Slot, reason: DeadLetterReason): void {
     const expired = reason === 'expired';
     if (slot.reason === 'cancelled') this.window.finish(slot);
-    else if (!this.#moves(reason)) this.finish(slot, expired ? 'expired' : 'dropped');
-    else {
+    else if (!this.#moves(reason)) {
+      this.finish(slot, expired ? 'expired' : 'dropped');
+      if (expired || reason === 'overflow') this.#environment.lose(this, 1);
+    } else {
       if (expired) this.count('expired');
       slot.reason = reason;
       this.window.transition(slot, 'dead');
@@ -1030,7 +1034,10 @@ export class Queue {
       for (const { entry, reason } of this.window.dead)
         if (reason === 'overflow' && entry.position > shelved && entry.position < first) return false;
       this.#environment.change(this, { type: 'spliced', first, last, pieces: [piece.stored()], shelf });
-    } else this.count('dropped', piece.length);
+    } else {
+      this.count('dropped', piece.length);
+      this.#environment.lose(this, piece.length);
+    }
     this.window.skip(first, last);
     return true;
   }

@@ -3,7 +3,7 @@
 import { useState } from 'preact/hooks';
 import { TOPIC_MODES } from '../../model/access.ts';
 import type { Fault } from '../../model/faults.ts';
-import { TOPIC_SETTINGS } from '../../model/topic.ts';
+import { mayExpire, TOPIC_SETTINGS, waitsFor } from '../../model/topic.ts';
 import type { TopicAccess } from '../../requests/access.ts';
 import type { ClusterStatus } from '../../requests/cluster.ts';
 import type { PartitionReport } from '../../requests/request.ts';
@@ -30,6 +30,8 @@ import { TopicQueues } from './queues.tsx';
 import { SchemaBinding } from './schemas.tsx';
 import { messageCount, retentionOf } from './topics.tsx';
 import { TopicUsers } from './usage.tsx';
+
+const RETENTION_NOTES = { all: 'keeps unconsumed', work: 'keeps unfinished work', none: 'waits for no consumer' };
 
 type Partition = Partial<PartitionReport> & {
   partition: number;
@@ -198,7 +200,9 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         <Stat
           label="Retention"
           value={retentionOf({ ...topic.settings, keepUnconsumed: false })}
-          note={topic.settings.keepUnconsumed && 'keeps unconsumed'}
+          note={
+            mayExpire(topic.settings) && <a href={`#${url}/consumers`}>{RETENTION_NOTES[waitsFor(topic.settings)]}</a>
+          }
         />
         <Stat label="Durability" value={engine === 'memory' ? engine : durability} />
       </Stats>

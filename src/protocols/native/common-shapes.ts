@@ -109,6 +109,7 @@ export const topic: Shape<Topic> = struct<
     | 'own'
     | 'configText'
     | 'createdBy'
+    | 'discardsByDefault'
     | 'claimed'
     | 'mappedBy'
     | 'mappedFrom'

@@ -33,10 +33,20 @@ interface Draft {
 const newName = ({ sequence }: RemoteHead, type: 'data' | 'index'): string =>
   `${sequence + 1}-${randomBytes(8).toString('hex')}.${type}`;
 
+type Kept = Pick<SyncCall, 'keepFrom' | 'neededFrom'>;
+
 /** @param bytes the size of the log from this object on. */
-const hasExpired = (object: DataObject, bytes: number, { retentionMs, retentionBytes }: Retention): boolean =>
-  (retentionMs >= 0 && brokerTime().retentionTime(retentionMs) - object.agesFrom > retentionMs) ||
-  (retentionBytes >= 0 && bytes - object.bytes >= retentionBytes);
+function hasExpired(
+  object: DataObject,
+  bytes: number,
+  limits: Retention,
+  { keepFrom, neededFrom = Infinity }: Kept,
+): boolean {
+  const { retentionMs, retentionBytes } = limits;
+  const isOld = retentionMs >= 0 && brokerTime().retentionTime(retentionMs) - object.agesFrom > retentionMs;
+  const isExcess = retentionBytes >= 0 && bytes - object.bytes >= retentionBytes;
+  return object.end <= keepFrom && (isExcess || (isOld && object.end <= neededFrom));
+}
 
 export class RemoteWriter {
   readonly #store: ObjectStore;
@@ -53,7 +63,7 @@ export class RemoteWriter {
   async sync(call: SyncCall): Promise<RemoteHead> {
     const head = await this.#prepare(call);
     const draft = await this.#draft(head);
-    await this.#expire(draft, call.keepFrom);
+    await this.#expire(draft, call);
     const from = Math.max(head.end, head.kind === 'tier' ? call.localBegin : call.begin);
     if (from < call.uploadTo) await this.#upload(draft, from, call);
     return this.#publish(draft);
@@ -62,7 +72,7 @@ export class RemoteWriter {
   /** Applies retention to a log whose partition no longer exists. */
   async expire(head: RemoteHead): Promise<RemoteHead> {
     const draft = await this.#draft(head);
-    await this.#expire(draft, head.end);
+    await this.#expire(draft, { keepFrom: head.end });
     return this.#publish(draft);
   }
 
@@ -84,18 +94,19 @@ export class RemoteWriter {
   }
 
   /** Commits the changes that do not depend on the store. The first commit records the folder before it is used. */
-  async #prepare({ head, retention, hides, begin, logEnd, keepFrom }: SyncCall): Promise<RemoteHead> {
+  async #prepare(call: SyncCall): Promise<RemoteHead> {
+    const { head, retention, hides, begin, logEnd } = call;
     const next = { ...head, ...retention, resumeAt: logEnd < head.end ? head.end : head.resumeAt };
     if (hides === undefined) delete next.hidden;
-    else next.hidden = { ...hides, before: await this.#expiredTo(head, hides, keepFrom) };
+    else next.hidden = { ...hides, before: await this.#expiredTo(head, hides, call) };
     if (head.version === 0 || (head.kind === 'tier' && begin > head.begin)) return this.trim(next, begin);
     return JSON.stringify(next) === JSON.stringify(head) ? head : this.#commit(next);
   }
 
-  async #expiredTo(head: RemoteHead, retention: Retention, keepFrom: number): Promise<number> {
+  async #expiredTo(head: RemoteHead, retention: Retention, kept: Kept): Promise<number> {
     let [{ bytes }, before] = [head, 0];
     for await (const object of this.#reader.objects(head, () => true)) {
-      if (object.end > head.begin && (object.end > keepFrom || !hasExpired(object, bytes, retention))) break;
+      if (object.end > head.begin && !hasExpired(object, bytes, retention, kept)) break;
       bytes -= object.bytes;
       before = object.end;
     }
@@ -107,11 +118,11 @@ export class RemoteWriter {
     return { head, pages: [...pages], objects: [...objects], obsolete: [] };
   }
 
-  async #expire({ head, pages, objects, obsolete }: Draft, keepFrom: number): Promise<void> {
+  async #expire({ head, pages, objects, obsolete }: Draft, spared: Kept): Promise<void> {
     let { bytes } = head;
     const dropExpired = (list: DataObject[]): void => {
       for (let first = list[0]; first !== undefined; first = list[0]) {
-        if (first.end > head.begin && (first.end > keepFrom || !hasExpired(first, bytes, head))) return;
+        if (first.end > head.begin && !hasExpired(first, bytes, head, spared)) return;
         bytes -= first.bytes;
         obsolete.push(...list.splice(0, 1));
       }

@@ -1,4 +1,5 @@
 /** How the queue workloads reach the simulated cluster: each request goes through a random node. */
+
 import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
 import { type CatalogResponse, catalogAddress } from '../../../actors/catalog/contract.ts';
 import { leaderAddress } from '../../../actors/messaging/leaders.ts';
@@ -7,6 +8,7 @@ import type { Address, Message } from '../../../runtime/actor.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { QUEUE_DOCUMENTS } from '../../../src/model/named-queue.ts';
 import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRef } from '../../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import {
@@ -61,6 +63,19 @@ export class Broker {
     });
     this.#logs.set(topic.id, topic.partitions);
     return topic;
+  }
+
+  /** Gives a queue the definition that it would have if a Kafka client had created it. */
+  *makeShareGroup(name: string): Task {
+    const json = JSON.stringify({
+      name,
+      kind: 'partition',
+      settings: {},
+      share: { defaultIsolation: 'read_uncommitted' },
+    });
+    const write = { type: 'writeDocuments', namespace: QUEUE_DOCUMENTS, writes: [{ key: name, json }] };
+    while ((yield* this.#ask<CatalogResponse>(({ node }) => catalogAddress(node), write))?.type !== 'documentsWritten')
+      yield* this.cluster.sleep(100);
   }
 
   /** Publishes messages with unique values, once. Returns the confirmed values. */

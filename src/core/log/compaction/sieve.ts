@@ -4,12 +4,14 @@ import { headerText, PROPERTY } from '../../../model/properties.ts';
 import type { OpenBatch } from './batch-filter.ts';
 import { cover, type HeldOffsets, isHeld, type OffsetRange } from './held-offsets.ts';
 
-/** A record is erased if any of the first three fields says so. */
+/** A record is erased if it is deleted, has expired, or is not held. */
 export interface ErasureRule {
   /** The records below this offset are deleted. */
   readonly begin: number;
   /** The records with an earlier timestamp have expired. */
   readonly since: number;
+  /** The records from this offset on do not expire, because work may need them. */
+  readonly neededFrom?: number;
   readonly held: HeldOffsets | null;
   /** `held` has the offsets of jobs, and the records are reports on them. */
   readonly ofReports: boolean;
@@ -35,7 +37,7 @@ export function addSurvey(total: Survey, { firstOffset, oldestTimestamp, ranges 
 
 /** Returns whether each record stays, and adds those that do to the survey. */
 export function sieve(batch: OpenBatch, partition: number, rule: ErasureRule, survey: Survey): boolean[] {
-  const { begin, since, held, ofReports } = rule;
+  const { begin, since, neededFrom = Infinity, held, ofReports } = rule;
   const verdicts: boolean[] = [];
   for (const records = batch.records(); records.next(); ) {
     const { offset, timestamp } = records;
@@ -43,7 +45,7 @@ export function sieve(batch: OpenBatch, partition: number, rule: ErasureRule, su
     const [log, logOffset] = ofReports
       ? (parseReportId(headerText(records.headers, PROPERTY.messageId) ?? '') ?? [0, 0])
       : [partition, offset];
-    const isExpired = timestamp >= 0 && timestamp < since;
+    const isExpired = timestamp >= 0 && timestamp < since && offset < neededFrom;
     const stays = offset >= begin && !isExpired && (held === null || isHeld(held, log, logOffset));
     verdicts.push(stays);
     if (!stays) continue;

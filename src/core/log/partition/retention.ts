@@ -23,11 +23,14 @@ const RECLAIMED_BYTES_MIN = MIB;
 /** The time from which an age is counted back, for a limit of this length. */
 type AgeClock = (limitMs: number) => number;
 
+/** `by size` leaves the age limit to the caller, which first asks the consumers. */
+export type Expires = boolean | 'by size';
+
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
 export function retain(
   log: PartitionLog,
   now: number,
-  expires = true,
+  expires: Expires = true,
   clock: AgeClock = () => now,
 ): readonly Segment[] {
   rollIfOld(log, now, clock);
@@ -50,6 +53,8 @@ export function awaitsSeal(log: PartitionLog, now: number): boolean {
 export interface Expiry {
   /** The end offsets of the expired segments, in ascending order. */
   readonly segmentEnds: readonly number[];
+  /** The offset below which the size limit alone would delete. */
+  readonly excessBefore: number;
   /** `drop-oldest` deletes up to this offset, if a consumer is behind it. */
   readonly overflowBefore: number;
   /** The records before this offset exceed the limit of `drop-oldest` too, and go once their segment is closed. */
@@ -62,6 +67,7 @@ export interface Expiry {
 export function expiryWith(log: PartitionLog, settings: TopicSettings, clock: AgeClock): Expiry {
   const { retentionMs, retentionBytes } = mayExpire(settings) ? settings : KEPT;
   const segmentEnds: number[] = [];
+  let excessBefore = 0;
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
     const tooOld = retentionMs >= 0 && ageOf(segment, clock(retentionMs)) > retentionMs;
@@ -69,6 +75,7 @@ export function expiryWith(log: PartitionLog, settings: TopicSettings, clock: Ag
     if (!tooOld && !tooMuch && segment.end > log.logStartOffset) break;
     bytes -= segment.bytes;
     segmentEnds.push(segment.end);
+    if (tooMuch) excessBefore = segment.end;
   }
   const { keepUnconsumed, unconsumedOverflow, unconsumedBytesMax = -1 } = settings;
   const drops =
@@ -76,6 +83,7 @@ export function expiryWith(log: PartitionLog, settings: TopicSettings, clock: Ag
   const hasLimit = Math.max(retentionMs, retentionBytes) >= 0;
   return {
     segmentEnds,
+    excessBefore,
     overflowBefore: drops ? boundaryKeeping(log, unconsumedBytesMax) : 0,
     overflowLater: drops ? offsetKeeping(log, unconsumedBytesMax) : 0,
     isRemoteUnknown: hasLimit && segmentEnds.length === 0 && log.firstOffset < log.logStartOffset,
@@ -134,12 +142,12 @@ function localRetention(settings: TopicSettings): typeof KEPT {
   };
 }
 
-function expired(log: PartitionLog, clock: AgeClock, expires: boolean): readonly Segment[] {
+function expired(log: PartitionLog, clock: AgeClock, expires: Expires): readonly Segment[] {
   const { retentionMs, retentionBytes } = expires ? localRetention(log.retention) : KEPT;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
-    const tooOld = retentionMs >= 0 && ageOf(segment, clock(retentionMs)) > retentionMs;
+    const tooOld = expires === true && retentionMs >= 0 && ageOf(segment, clock(retentionMs)) > retentionMs;
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
     const isDeleted = segment.end <= log.logStartOffset;
     if (!isDeletable(log, segment) || !(tooOld || tooMuch || isDeleted)) break;

@@ -18,7 +18,9 @@ const NO_ALERTS: AlertState = { firing: [], events: [] };
  * is therefore stored as disabled, with its real state in `isOn`. Part of the storage format.
  */
 const storedForm = (rule: AlertRule): object =>
-  rule.measure in APP_MEASURES ? { ...rule, enabled: false, isOn: rule.enabled } : rule;
+  rule.measure in APP_MEASURES || rule.measure === 'discardedMessages'
+    ? { ...rule, enabled: false, isOn: rule.enabled }
+    : rule;
 
 function parseRule(json: string): AlertRule {
   const { isOn, ...rule } = JSON.parse(json);

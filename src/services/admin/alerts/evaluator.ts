@@ -64,7 +64,7 @@ export class AlertEvaluator {
     }
 
     const crossedAt = new Map<string, number>();
-    for (const { rule, values } of measured.values()) {
+    for (const { rule, values, advice } of measured.values()) {
       let room = FIRING_PER_RULE_MAX - [...firing.values()].filter((event) => event.rule === rule.name).length;
       for (const [subject, value] of values) {
         const isFiring = firing.has(keyOf(rule.name, subject));
@@ -75,7 +75,7 @@ export class AlertEvaluator {
         const since = this.#crossedAt.get(key) ?? at;
         crossedAt.set(key, since);
         if (value === null || at - since < rule.forMs) continue;
-        if (isFiring || (room-- > 0 && firing.size < FIRING_MAX)) record(describe(rule, subject, value));
+        if (isFiring || (room-- > 0 && firing.size < FIRING_MAX)) record(describe(rule, subject, value, advice));
       }
     }
     this.#crossedAt = crossedAt;
@@ -89,8 +89,16 @@ function describe(
   { name, severity, measure, above }: AlertRule,
   subject: string,
   value: number,
+  advice: string | undefined,
 ): Omit<AlertEvent, 'id' | 'at'> {
   const state = value > above ? 'firing' : 'cleared';
   const text = `${name} ${state}: ${subject} has ${Number(value.toFixed(1))} ${MEASURES[measure].unit} (threshold ${above})`;
-  return { state, rule: name, severity, subject, value, text };
+  return {
+    state,
+    rule: name,
+    severity,
+    subject,
+    value,
+    text: advice && state === 'firing' ? `${text}. ${advice}` : text,
+  };
 }

@@ -1,5 +1,8 @@
 /** Alert rules, and the values that they can watch. */
+
 import { expiresSoon } from '../../../model/certificates.ts';
+import { groupBy } from '../../../model/collections.ts';
+import { type Holder, holderText } from '../../../model/holders.ts';
 import type { ManualSection } from '../../../model/manual.ts';
 import type { MetricName } from '../../../model/metrics.ts';
 import type { NodeReply } from '../../../requests/request.ts';
@@ -10,6 +13,8 @@ import { APP_SERIES, appGauge, type Snapshot } from '../monitoring/sampler.ts';
 export interface Measurement {
   readonly values: ReadonlyMap<string, number | null>;
   readonly complete: boolean;
+  /** Sentences for the text of an alert that fires. */
+  readonly advice?: string;
 }
 
 interface MeasureKind {
@@ -72,6 +77,19 @@ const ofMirrors = ({ samples, complete }: Snapshot, metric: MetricName): Measure
   complete,
 });
 
+/** Names the consumer that keeps the most expired bytes in the cluster. */
+function largestHolder({ samples }: Snapshot): Pick<Measurement, 'advice'> {
+  const held = groupBy(
+    samples.filter(([name]) => name === 'topic_held_bytes'),
+    ([, labels]) => labels.join('\0'),
+  );
+  const sizes = [...held.values()].map((all) => ({ labels: all[0][1], bytes: sum(all.map(([, , value]) => value)) }));
+  const [largest] = sizes.sort((a, b) => b.bytes - a.bytes);
+  if (largest === undefined) return {};
+  const [topic, kind, name] = largest.labels as readonly [string, Holder['kind'], string];
+  return { advice: holderText({ kind, name }, topic) };
+}
+
 /** The controller reports the apps, so without its samples none is known to be gone. */
 const knowsApps = ({ cluster, nodes }: Snapshot): boolean =>
   cluster.nodes.length === 0 || (cluster.quorum?.controller === cluster.node && !!nodes.get(cluster.node));
@@ -122,6 +140,21 @@ export const APP_MEASURES = {
 
 export const MEASURES = {
   ...APP_MEASURES,
+  discardedMessages: {
+    unit: 'unfinished messages that a limit has discarded',
+    manual: 'docs/reference/topic-settings.md#what-retention-waits-for',
+    read: ({ samples, complete }) => ({
+      values: new Map(
+        (['topic', 'queue'] as const).flatMap((kind) =>
+          Array.from(
+            totalsBy(samples, `${kind}_recent_discards`),
+            ([name, lost]) => [`${kind}/${name}`, lost] as const,
+          ),
+        ),
+      ),
+      complete,
+    }),
+  },
   lagMessages: {
     unit: 'messages of lag',
     manual: 'docs/guides/troubleshooting.md#a-group-falls-behind',
@@ -152,7 +185,7 @@ export const MEASURES = {
   diskUsedPercent: {
     unit: 'percent of its disk in use',
     manual: 'docs/guides/troubleshooting.md#the-disk-is-full',
-    read: perNode((status) => 100 * diskUsed(status)),
+    read: (snapshot) => ({ ...perNode((status) => 100 * diskUsed(status))(snapshot), ...largestHolder(snapshot) }),
   },
   shardsOutOfMemory: {
     unit: 'shards that refuse new things for lack of memory',
@@ -285,6 +318,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('consumer-lag', 'lagMessages', 100_000, 300_000, 'warning'),
   rule('queue-backlog', 'queuePending', 100_000, 300_000, 'warning'),
   rule('dead-letters', 'deadLetters', 0, 60_000, 'warning'),
+  rule('messages-discarded', 'discardedMessages', 0, 0, 'warning'),
   rule('app-near-limit', 'appLimitPercent', 80, 60_000, 'warning'),
   rule('app-full', 'appsFull', 0, 0, 'critical'),
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),

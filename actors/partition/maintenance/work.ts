@@ -1,0 +1,83 @@
+/** Finds the coordinators that may have unfinished work in a partition, and the work that none of them knows of. */
+import type { Address } from '../../../runtime/actor.ts';
+import { coordinatorOf } from '../../../src/core/group/hash.ts';
+import { componentsOf } from '../../../src/model/components.ts';
+import { deadLettersIn, type Holder } from '../../../src/model/holders.ts';
+import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
+import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { type TopicSettings, type WaitsFor, waitsFor } from '../../../src/model/topic.ts';
+import { coordinatorAddress } from '../../coordinator/contract.ts';
+import { queueLogsInUse } from '../../delivery/in-use.ts';
+import { leaderAddress } from '../../messaging/leaders.ts';
+import { queueCoordinatorAddress, type RetentionAnswer } from '../../queue-coordinator/contract.ts';
+import type { PartitionIdentity } from '../contract.ts';
+
+const ALL_GROUP_LOGS = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
+
+/** The queue coordinators, and the group coordinators that have the offsets of the consumers in question. */
+export function coordinatorsOf(metadata: ShardMetadata, consumers: WaitsFor): Address<never>[] {
+  const ofComponents = new Set<number>(
+    consumers === 'work' ? componentsOf(metadata.documents).groups.map(coordinatorOf) : [],
+  );
+  return [
+    ...queueLogsInUse(metadata).map((key) => leaderAddress(metadata, key, queueCoordinatorAddress)),
+    ...ALL_GROUP_LOGS.filter((key) => consumers === 'all' || ofComponents.has(key)).map((key) =>
+      leaderAddress(metadata, key, coordinatorAddress),
+    ),
+  ];
+}
+
+/** False only if it is certain that the partition has no work, as in a cluster that has never had a queue or a plugin. */
+export function mayHaveWork(metadata: ShardMetadata, identity: PartitionIdentity | null): boolean {
+  if (identity === null) return false;
+  const topic = metadata.topic(identity.topic);
+  if (topic === undefined || deadLettersIn(metadata.documents, topic.name) !== undefined) return true;
+  return coordinatorsOf(metadata, 'work').length > 0;
+}
+
+/** Like {@link waitsFor}, but a partition that cannot have work need not ask. */
+export function waitsNowFor(
+  metadata: ShardMetadata,
+  identity: PartitionIdentity | null,
+  settings: TopicSettings,
+): WaitsFor {
+  const consumers = waitsFor(settings);
+  return consumers === 'work' && !mayHaveWork(metadata, identity) ? 'none' : consumers;
+}
+
+export interface Needs {
+  /** The lowest offset that is needed. */
+  readonly lowest: number;
+  readonly holders: readonly Holder[];
+  /** The consumers that have never read the partition, and so need all of it. */
+  readonly unstarted: readonly Holder[];
+}
+
+/**
+ * Combines the answers of all coordinators. A queue has no state in an added partition until a worker reads it, and dead
+ * letters have none until they are first listed.
+ */
+export function needsOf(
+  metadata: ShardMetadata,
+  { identity, end }: { readonly identity: PartitionIdentity | null; readonly end: number },
+  answers: readonly RetentionAnswer[],
+): Needs {
+  const topic = identity === null ? undefined : metadata.topic(identity.topic)?.name;
+  const deadLetters = topic === undefined ? undefined : deadLettersIn(metadata.documents, topic);
+  // The queue that tracks the resolved dead letters is named like their topic.
+  const named = (holder: Holder): Holder =>
+    deadLetters && holder.kind === 'queue' && holder.name === topic ? deadLetters : holder;
+  const started = new Set(answers.flatMap((answer) => answer.started ?? []));
+  const readers = new Set([
+    ...answers.flatMap((answer) => answer.readers ?? []),
+    ...(deadLetters && topic ? [topic] : []),
+  ]);
+  const unstarted = [...readers].filter((name) => !started.has(name)).map((name) => named({ kind: 'queue', name }));
+  // A metadata cache that is restarting knows no topic.
+  const keepsAll = unstarted.length > 0 || (identity !== null && !metadata.loaded);
+  return {
+    lowest: keepsAll ? 0 : Math.min(end, ...answers.map(({ lowest }) => lowest)),
+    holders: [...unstarted, ...answers.flatMap(({ holders = [] }) => holders.map(named))],
+    unstarted,
+  };
+}

@@ -1,0 +1,165 @@
+/** With default settings, retention waits for queues and dead letters through crashes, and only a chosen limit discards them. */
+import test from 'ava';
+import type { Context } from '../../../runtime/actor.ts';
+import { id, type PartitionIndex } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import type { QueueRef, QueueSettings } from '../../../src/model/queue.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
+import { Run } from '../cluster/run.ts';
+import { Broker } from '../queues/broker.ts';
+
+const SHORT = { retentionMs: 4_000, segmentMs: 1_000 };
+/** Longer than the retention and its checks. */
+const LATER_MS = 12_000;
+
+class Site {
+  readonly cluster: SimulatedCluster;
+  readonly broker: Broker;
+
+  constructor(seed: number, standalone: boolean) {
+    this.cluster = new SimulatedCluster({ seed, standalone });
+    this.broker = new Broker(new Run(this.cluster));
+  }
+
+  run(steps: () => Task): void {
+    const { cluster } = this;
+    const settle = () => this.settle();
+    function* all(): Task {
+      yield* settle();
+      yield* steps();
+    }
+    cluster.runUntil(cluster.spawn(all()), 900_000, 'the steps');
+  }
+
+  *settle(): Task {
+    while (this.cluster.problems.length > 0) yield* this.cluster.sleep(200);
+  }
+
+  *call<R extends Parameters<SimulatedCluster['call']>[1]>(request: R) {
+    const client = this.cluster.client('admin');
+    const reply = yield* this.cluster.call(client, request);
+    client.leave(false);
+    return reply;
+  }
+
+  /** A topic of five messages, with a queue of the same name. */
+  *backlog(name: string, topicSettings: Partial<TopicSettings>, settings: Partial<QueueSettings> = {}): Task<Topic> {
+    const topic = yield* this.broker.createTopic(name, { ...SHORT, ...topicSettings });
+    yield* this.call({ call: 'defineQueue', name, create: 'native', topics: [topic.id], settings });
+    yield* this.broker.publish(topic, 5);
+    return topic;
+  }
+
+  *stored({ name }: Topic): Task<number> {
+    const { partitions } = yield* this.call({ call: 'describeTopic', name });
+    return partitions.reduce((sum, part) => sum + ('fault' in part ? Number.NaN : part.end - part.begin), 0);
+  }
+
+  *finish(queue: QueueRef, action: 'ack' | 'reject' = 'ack'): Task<number> {
+    const { messages } = yield* this.broker.call({
+      call: 'acquire',
+      queue,
+      messagesMax: 20,
+      bytesMax: MIB,
+      waitMs: 2_000,
+    });
+    const settlements = messages.map(({ position, leaseId }) => ({ first: position, last: position, leaseId, action }));
+    yield* this.broker.call({ call: 'settle', queue, settlements });
+    return messages.length;
+  }
+
+  metric(metric: string): number {
+    let total = 0;
+    for (const { router } of this.cluster.nodes.flatMap(({ shards }) => shards)) {
+      const context = [...router.cells.values()].find((cell) => cell.context !== null)?.context as unknown as Context;
+      context.visitActors((_, actor) =>
+        actor.metrics?.((name, _labels, value) => {
+          if (name === metric) total += value;
+        }),
+      );
+    }
+    return total;
+  }
+}
+
+const partOf = (topic: Topic, partition = 0): QueueRef => ({
+  name: topic.name,
+  topic: topic.id,
+  partition: id<PartitionIndex>(partition),
+});
+
+for (const seed of [1, 2])
+  test.serial(`unfinished messages outlast retention and a crash of each node, with seed ${seed}`, (t) => {
+    const site = new Site(seed, false);
+    const { cluster } = site;
+    site.run(function* () {
+      const plain = yield* site.backlog('plain', {});
+      const indexed = yield* site.backlog('indexed', {}, { priorityMax: 3 });
+      const erased = yield* site.backlog('erased', { eraseWithinMs: 60_000 });
+      const shared = yield* site.backlog('shared', {});
+      yield* site.broker.makeShareGroup('shared');
+      const letters = yield* site.broker.createTopic('billing.dlq', SHORT);
+      yield* site.broker.publish(letters, 5);
+      for (const node of cluster.nodes) {
+        yield* cluster.sleep(LATER_MS);
+        node.crash('power');
+        yield* cluster.sleep(500, 6_000);
+        cluster.start(node);
+        yield* site.settle();
+      }
+      yield* cluster.sleep(30_000);
+      t.deepEqual([yield* site.stored(letters), yield* site.stored(shared)], [5, 0]);
+      t.deepEqual((yield* site.call({ call: 'dependents', of: 'topic', name: 'plain' })).notes, [
+        'Retention of plain waits for queue plain. Run its workers, or give its messages up with "callboard queue purge plain" or "callboard queue delete plain".',
+      ]);
+      t.regex(
+        (yield* site.call({ call: 'dependents', of: 'topic', name: letters.name })).notes.join(),
+        /dlq delete billing/,
+      );
+
+      yield* site.broker.call({ call: 'declareQueue', queue: partOf(letters) });
+      for (const queue of [partOf(plain), { name: 'indexed' }, partOf(erased), partOf(letters)])
+        t.is(yield* site.finish(queue), 5, queue.name);
+      yield* cluster.sleep(LATER_MS);
+      for (const topic of [plain, indexed, erased, letters]) t.is(yield* site.stored(topic), 0, topic.name);
+      t.deepEqual([site.metric('topic_recent_discards'), site.metric('topic_held_bytes')], [0, 0]);
+    });
+    t.deepEqual(cluster.violations, []);
+  });
+
+test.serial('a queue keeps the messages of a partition that was added while its workers were off', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    const before = yield* site.backlog('orders', {});
+    t.is(yield* site.finish(partOf(before)), 5);
+    yield* site.call({ call: 'alterTopic', name: 'orders', partitions: 2, settings: {} });
+    const topic = yield* site.broker.ensureTopic('orders');
+    const message = {
+      topic: topic.id,
+      partition: id<PartitionIndex>(1),
+      key: null,
+      value: Buffer.from('late'),
+      headers: [],
+    };
+    t.deepEqual(yield* site.broker.send([message]), ['late']);
+    yield* site.cluster.sleep(LATER_MS);
+    t.is(yield* site.stored(topic), 1);
+    yield* site.call({ call: 'dropQueue', name: 'orders' });
+    yield* site.call({ call: 'alterSettings', changes: [{ key: 'undo.keepMs', value: '0' }] });
+    yield* site.cluster.sleep(60_000);
+    t.is(yield* site.stored(topic), 0);
+  });
+});
+
+test.serial('a chosen limit discards unfinished messages, and counts them', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    const discarding = yield* site.backlog('discarding', { keepUnconsumed: false });
+    const small = yield* site.backlog('small', { retentionMs: 400_000, retentionBytes: 0 });
+    yield* site.backlog('short', {}, { lengthMax: 3, overflow: 'drop-head', deadLetterTopic: '' });
+    yield* site.cluster.sleep(120_000);
+    t.deepEqual([yield* site.stored(discarding), yield* site.stored(small)], [0, 0]);
+    t.deepEqual([site.metric('topic_recent_discards'), site.metric('queue_recent_discards')], [10, 2]);
+  });
+});
