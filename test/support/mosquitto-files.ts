@@ -74,6 +74,7 @@ export class Speller {
         listener(ports.mqtts),
         ...this.#pick([include, ...tls(), ...own], [...own, ...tls(), include]),
         'include_dir web.d/',
+        'check_retain_source false',
       ]),
       'web.d/web.conf': this.#text([listener(ports.wss), this.#commented('protocol', 'websockets'), ...tls(), ...own]),
       ...Object.fromEntries(

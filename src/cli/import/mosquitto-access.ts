@@ -146,7 +146,7 @@ export function rulesOf(
     report(copied.at, 'client ids with + or # get no rights, because this pattern would otherwise reach them');
   return {
     rules: rules.flatMap((rule) => denies.get(rule) ?? grants.get(rule) ?? [rule]).map(({ at: _, ...rule }) => rule),
-    ...(grants.size > 0 && { wildcardClients: copied ? 'plain-ids' : 'own-rules' }),
+    wildcardClients: copied ? 'plain-ids' : 'own-rules',
   };
 }
 

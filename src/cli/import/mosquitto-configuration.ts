@@ -31,7 +31,6 @@ const WITHOUT_EQUIVALENT = words(`allow_duplicate_messages auth_plugin_deny_spec
 const UNENFORCED = new Map([
   ['accept_protocol_versions', 'a node accepts MQTT 3.1, 3.1.1 and 5'],
   ['allow_zero_length_clientid', 'a node assigns an id to a client that has none'],
-  ['check_retain_source', 'a node delivers a retained message even if its publisher has since lost its rights'],
   ['max_qos', 'a node accepts every QoS'],
   ['maximum_qos', 'a node accepts every QoS'],
   ['retain_available', 'a node accepts retained messages'],
@@ -40,6 +39,7 @@ const UNENFORCED = new Map([
 const BOOLEAN = ['true', 'false', '1', '0'];
 const CHOICES = new Map([
   ['allow_anonymous', BOOLEAN],
+  ['check_retain_source', BOOLEAN],
   ['listener_allow_anonymous', BOOLEAN],
   ['per_listener_settings', BOOLEAN],
   ['proxy_protocol_v2_require_tls', BOOLEAN],
@@ -122,7 +122,8 @@ class Reader {
   readonly #limits = new Map<string, Record<string, number>>();
   /** The first line that loads a plugin. */
   plugin: Directive | undefined;
-  hasRetainCheckLine = false;
+  /** The last line that sets `check_retain_source`. */
+  retainCheck: Directive | undefined;
   readonly #path: string;
   readonly #report: Report;
   readonly #sections: Listener[] = [];
@@ -242,12 +243,16 @@ class Reader {
     this.#isPerListener = isOn;
   }
 
-  #skip({ at, name, value }: Directive): void {
+  #skip(directive: Directive): void {
+    const { at, name, value } = directive;
+    if (name === 'check_retain_source') {
+      this.retainCheck = directive;
+      return;
+    }
     if (UNNEEDED.has(name) || name.startsWith('log_')) return;
     if (this.#hasBridge && (OF_BRIDGE.has(name) || /^(bridge|remote|local)_/.test(name))) return;
     if (this.plugin && /^(auth|plugin)_opt_/.test(name)) return;
     this.#hasBridge ||= name === 'connection';
-    this.hasRetainCheckLine ||= name === 'check_retain_source';
     if (name === 'connection') this.#report(at, `skipped the bridge ${value}: define it under connectors`);
     else if (UNENFORCED.has(name))
       this.#report(at, `skipped ${name}: it has no equivalent, and ${UNENFORCED.get(name)}`);
@@ -266,8 +271,14 @@ export function readConfiguration(path: string, report: Report) {
   const reader = new Reader(path, report);
   reader.read(path);
   const listeners = reader.listeners();
-  const acl = listeners.find(({ options }) => options.has('acl_file'))?.options.get('acl_file');
-  if (acl && !reader.hasRetainCheckLine)
-    report(acl.at, `check_retain_source is on by default, but ${UNENFORCED.get('check_retain_source')}`);
-  return { listeners, limits: reader.limits(), plugin: reader.plugin };
+  return { listeners, limits: reader.limits(), plugin: reader.plugin, retainCheck: reader.retainCheck };
+}
+
+/** @param line the one that sets `check_retain_source`, which matters only with an ACL file. */
+export function refuseRetainCheck(line: Directive | undefined, acl: Directive): void {
+  if (line !== undefined && !['true', '1'].includes(parseValue(line))) return;
+  throw usage(
+    `${(line ?? acl).at}: check_retain_source is on${line ? '' : ' by default'}, but a node delivers a retained message even if its publisher has since lost its rights`,
+    'To accept that, end a copy of the file with "check_retain_source false". When you revoke a user, then also run "callboard mqtt retained delete".',
+  );
 }

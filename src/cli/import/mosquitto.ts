@@ -2,7 +2,7 @@
 import { ANONYMOUS } from '../../model/access.ts';
 import { usage } from '../exit.ts';
 import { ruleFor, rulesOf, usersOf } from './mosquitto-access.ts';
-import { readConfiguration, SECURITY } from './mosquitto-configuration.ts';
+import { readConfiguration, refuseRetainCheck, SECURITY } from './mosquitto-configuration.ts';
 import { type Directive, locate, readLines } from './mosquitto-files.ts';
 import {
   certificatesOf,
@@ -46,7 +46,7 @@ function refuseClientIdOptions(listener: Listener): void {
 export function planMosquitto(path: string): ImportPlan {
   const notes: Note[] = [];
   const report: Report = (at, message) => void notes.push({ at, message });
-  const { listeners: all, limits, plugin } = readConfiguration(path, report);
+  const { listeners: all, limits, plugin, retainCheck } = readConfiguration(path, report);
   const listeners = withSameSecurity(all, report);
   for (const listener of listeners) refuseClientIdOptions(listener);
   const model = listeners[0] as Listener;
@@ -80,6 +80,7 @@ export function planMosquitto(path: string): ImportPlan {
   const { rules: granted, wildcardClients } = acl
     ? rulesOf(readLines(pathOf(acl)), names, report, known)
     : { rules: [ruleFor('*', 'mqtt', '*')] };
+  if (acl) refuseRetainCheck(retainCheck, acl);
   if (acl && !granted.some(({ effect }) => effect === 'allow'))
     report(acl.at, 'the ACL file grants nothing, so no user may publish or subscribe; see "callboard acl allow"');
   const rules = [ruleFor('*', 'mqttClient', '*', 'read'), ...granted].filter(

@@ -27,8 +27,13 @@ const salt = Buffer.from('twelve bytes');
 const entry = (user: string, password = `${user}-secret`): string =>
   `${user}:$7$101$${salt.toString('base64')}$${pbkdf2Sync(password, salt, 101, 64, 'sha512').toString('base64')}`;
 
-/** Returns the path of the configuration. */
-function write(configuration: string | Buffer, others: Record<string, string | Buffer> = {}): string {
+/** Returns the path of the configuration, which ends with the line `last`. */
+function write(
+  lines: string | Buffer,
+  others: Record<string, string | Buffer> = {},
+  last = 'check_retain_source false',
+): string {
+  const configuration = typeof lines === 'string' ? `${lines}\n${last}` : lines;
   const folder = mkdtempSync(join(root, 'case-'));
   for (const [name, content] of Object.entries({ 'mosquitto.conf': configuration, ...others })) {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
@@ -61,7 +66,7 @@ test('listener_allow_anonymous overrides allow_anonymous for its listener only',
 });
 
 test('listeners and limits become settings, also from files that Windows has saved', (t) => {
-  const text = `listener 1883\nlistener 8883\n${TLS}\nlistener\t9001\nprotocol websockets\n${SECURED}\ninclude_dir /absent/conf.d\nlog_dest stdout`;
+  const text = `listener 1883\nlistener 8883\n${TLS}\nlistener\t9001\nprotocol websockets\n${SECURED}\ninclude_dir /absent/conf.d\nlog_dest stdout\ncheck_retain_source false`;
   const others = {
     passwd: `${entry('lamp')}\r\n`,
     acl: '',
@@ -76,6 +81,7 @@ test('listeners and limits become settings, also from files that Windows has sav
       'mqtt.port': 1883,
       'mqtt.tlsPort': 8883,
       'mqtt.wsPort': 9001,
+      'mqtt.wildcardClients': 'own-rules',
       'mqtt.wsOrigins': '*',
       'tls.cert': '/absent/cert.pem',
       'tls.key': '/absent/key.pem',
@@ -90,7 +96,7 @@ test('listeners and limits become settings, also from files that Windows has sav
       users.map(({ name }) => name),
       ['lamp'],
     );
-    t.regex(notes, /^\S+ check_retain_source is on by default.*\n\S+ the ACL file grants nothing.*$/);
+    t.regex(notes, /^\S+ the ACL file grants nothing.*$/);
   }
 });
 
@@ -118,7 +124,6 @@ test('an option that limited clients is reported with what a node allows instead
     'retain_available false',
     'accept_protocol_versions 5',
     'allow_zero_length_clientid false',
-    'check_retain_source true',
   ];
   for (const line of lines)
     t.regex(
@@ -126,6 +131,13 @@ test('an option that limited clients is reported with what a node allows instead
       /^mosquitto.conf:4 skipped .*, and a node /,
       line,
     );
+});
+
+test('an ACL file is refused while check_retain_source is on, as it is by default', (t) => {
+  const read = (last: string) => plan(`listener 1883\n${SECURED}`, { passwd: '', acl: '' }, last);
+  t.throws(() => read(''), { message: /^mosquitto.conf:3: check_retain_source is on by default, but/ });
+  t.throws(() => read('check_retain_source true'), { message: /^mosquitto.conf:4: check_retain_source is on, but/ });
+  t.is(read('check_retain_source false').settings['mqtt.wildcardClients'], 'own-rules');
 });
 
 test('what cannot be taken is reported by line, without secrets', (t) => {
@@ -138,7 +150,7 @@ test('what cannot be taken is reported by line, without secrets', (t) => {
   );
   t.deepEqual(
     notes.match(/^\S+/gm),
-    ['4', '7', '8', '3', '9']
+    ['4', '7', '8', '9']
       .map((line) => `mosquitto.conf:${line}`)
       .concat('passwd:1', 'passwd:2', 'passwd:4', 'passwd:5', 'acl:2', 'acl:3', 'acl:4', 'mosquitto.conf:3'),
   );

@@ -83,16 +83,13 @@ export async function checkImport(workshop: Workshop, { nodes }: Run): Promise<v
     'allow_anonymous true',
     `password_file ${passwords}`,
     `acl_file ${workshop.file('acl', ACL)}`,
+    'check_retain_source false',
   ]);
   await workshop.serve(port, 'mosquitto', '-c', file);
   const planned = JSON.parse((await callboard(['import', 'mosquitto', file, '--dry-run', '--json'])).stdout);
   deepStrictEqual(
     planned.notes.map(({ at, message }: { at: string; message: string }) => `${at} ${message.split(',')[0]}`),
-    [
-      'mosquitto.conf:4 check_retain_source is on by default',
-      'acl:12 stored for each imported user',
-      'acl:12 client ids with + or # get no rights',
-    ],
+    ['acl:12 stored for each imported user', 'acl:12 client ids with + or # get no rights'],
   );
   const env = { CALLBOARD_ADMIN_PASSWORD: 'a password for tests' };
   const settings = { ...planned.settings, 'mqtt.port': 0, 'admin.password': env.CALLBOARD_ADMIN_PASSWORD };
