@@ -78,7 +78,7 @@ export const authRules = {
   'mqtt.wildcardClients': setting(
     'Which mqtt rules can allow a client with + or # in its id or user name: all-rules, or own-rules, which leaves out the rules for all users. plain-ids does that too, and allows such an id nothing.',
     oneOf('all-rules', 'own-rules', 'plain-ids'),
-    'all-rules',
+    'plain-ids',
   ),
   'auth.encryptionKeys': {
     ...setting(

@@ -147,3 +147,14 @@ test.serial('an authenticator plugin logs in users without accounts, and rules a
     'an account wins over the plugin',
   );
 });
+
+test.serial('by default, no rule allows a client whose id has a wildcard', async (t) => {
+  await secure.addUser('meter', 'write mqtt meters/#', 'read mqttClient *');
+  const publish = (clientId: string) =>
+    session((wire) => wire.publish('meters/7', 'x'), { username: 'meter', clientId })();
+  t.deepEqual(await Promise.all(['meter-7/a:b.c', 'meter+', '#'].map(publish)), [
+    REASON.success,
+    REASON.notAuthorized,
+    REASON.notAuthorized,
+  ]);
+});
