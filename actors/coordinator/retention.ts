@@ -36,7 +36,8 @@ export function retentionNeeds(
     const creators = creator ? [creator.user] : [];
     if (foreign?.revoked.hasGroup(name, creators)) return;
     const isDropped = offset < guestsDropBefore && foreign?.guests.hasGroup(name, creators);
-    lowest = Math.min(lowest, Math.max(isDropped ? guestsDropBefore : offset, query.dropBefore));
+    const dropBefore = component !== undefined && query.sparesWork ? 0 : query.dropBefore;
+    lowest = Math.min(lowest, Math.max(isDropped ? guestsDropBefore : offset, dropBefore));
     if (offset < query.before && holders.length < HOLDERS_MAX)
       holders.push(
         component && !component.isRemoved ? { kind: component.kind, name: component.name } : { kind: 'group', name },

@@ -1,16 +1,16 @@
 /** Finds the coordinators that may have unfinished work in a partition, and the work that none of them knows of. */
-import type { Address } from '../../../runtime/actor.ts';
-import { coordinatorOf } from '../../../src/core/group/hash.ts';
-import { componentsOf } from '../../../src/model/components.ts';
-import { deadLettersIn, type Holder } from '../../../src/model/holders.ts';
-import { GROUP_PARTITIONS } from '../../../src/model/ids.ts';
-import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { type TopicSettings, type WaitsFor, waitsFor } from '../../../src/model/topic.ts';
-import { coordinatorAddress } from '../../coordinator/contract.ts';
-import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { leaderAddress } from '../../messaging/leaders.ts';
-import { queueCoordinatorAddress, type RetentionAnswer } from '../../queue-coordinator/contract.ts';
-import type { PartitionIdentity } from '../contract.ts';
+import type { Address } from '../../runtime/actor.ts';
+import { coordinatorOf } from '../../src/core/group/hash.ts';
+import { componentsOf } from '../../src/model/components.ts';
+import { deadLettersIn, type Holder } from '../../src/model/holders.ts';
+import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { type TopicSettings, type WaitsFor, waitsFor } from '../../src/model/topic.ts';
+import { coordinatorAddress } from '../coordinator/contract.ts';
+import { leaderAddress } from '../messaging/leaders.ts';
+import type { PartitionIdentity } from '../partition/contract.ts';
+import { queueCoordinatorAddress, type RetentionAnswer } from '../queue-coordinator/contract.ts';
+import { queueLogsInUse } from './in-use.ts';
 
 const ALL_GROUP_LOGS = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
 

@@ -93,6 +93,8 @@ export interface RetentionQuery {
   readonly expiredBytes: number;
   /** Records below this offset must go even if they are unconsumed. */
   readonly dropBefore: number;
+  /** `dropBefore` does not apply to native queues and components. Earlier releases ignore it. */
+  readonly sparesWork?: true;
   /** The same for the guests of the topic's app, while that is short of room. Earlier releases ignore it. */
   readonly guestsDropBefore?: number;
   /** The groups whose committed offsets hold no records, because their POP queues do. Earlier releases ignore it. */

@@ -88,7 +88,8 @@ export class Retention {
       for (const [id, offsets] of queue.kept?.topics ?? [])
         if (id === topic?.id) usage.lowest = Math.min(usage.lowest, offsets[topic.partitions.indexOf(log)] ?? 0);
       if (usage.lowest < end && isRevoked(queue)) continue;
-      let { dropBefore } = query;
+      const isWork = queue.extension === undefined && !followsRetention(this.#engine, queue);
+      let dropBefore = isWork && query.sparesWork ? 0 : query.dropBefore;
       const kept = queue.settings.deadLetterTopic === '' ? Math.max(usage.lowest, dropBefore) : usage.lowest;
       if (usage.lowest < guestsDropBefore && isGuest(queue)) {
         const isSpared = isRelocatable(queue, log) && queue.settings.deadLetterTopic === '';

@@ -12,11 +12,11 @@ import { isCompacted, isTiered, mayExpire, type Topic, type TopicSettings } from
 import { applyDefaults, picked } from '../../src/model/topic-defaults.ts';
 import { topicLosses } from '../../src/model/topic-losses.ts';
 import { newUndoId, type RetentionUndo } from '../../src/model/undo.ts';
+import { waitsNowFor } from '../delivery/work.ts';
 import type { CatalogCall, CatalogReply } from '../messaging/ask-catalog.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
-import { waitsNowFor } from '../partition/maintenance/work.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
 import { catalogStep, type Done, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';

@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "Topic {{ $labels.topic }} has dead letters of a queue or group that are neither redriven nor discarded."
           runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/queues.html#dead-letters"
+      - alert: CallboardQueueParked
+        expr: max by (job, queue) (callboard_queue_parked_messages) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.queue }} has parked messages, which wait for an operator."
+          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/troubleshooting.html#a-queue-is-stuck"
       - alert: CallboardMessagesDiscarded
         expr: sum by (job, topic) (callboard_topic_recent_discards) > 0 or sum by (job, queue) (callboard_queue_recent_discards) > 0
         labels: { severity: warning }

@@ -49,6 +49,7 @@ export const METRICS = {
     labels: ['protocol', 'request'],
     help: 'Time from decoding a request to its response, including the wait of a long poll.',
   },
+  queue_parked_messages: gauge(['queue'], 'Messages that wait for an operator, or for a move that was refused.'),
   queue_recent_discards: gauge(
     ['queue'],
     'Messages of a native queue that its time to live or length limit has discarded. Absent after an hour without any.',
@@ -107,7 +108,9 @@ export type MetricName = keyof typeof METRICS;
 
 /** Nodes up to 0.2.0 fail on a sample of a metric that they do not know. These are the metrics that 0.2.0 lacks. */
 export const isNewMetric = (name: MetricName): boolean =>
-  /^(app|heap|user|backup|shard|certificate|protocol_unroutable)_/.test(name);
+  /^(app|heap|user|backup|shard|certificate|protocol_unroutable|queue_parked|queue_recent|topic_held|topic_recent)_/.test(
+    name,
+  );
 
 /** Upper bounds of the latency buckets. One more bucket takes everything above. */
 export const LATENCY_BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
@@ -122,6 +125,7 @@ export function queueSamples(name: string, { ready, delayed, parked, leased, tot
   return [
     ['queue_pending_messages', [name], ready + delayed + parked],
     ['queue_leased_messages', [name], leased],
+    ['queue_parked_messages', [name], parked],
     ['queue_dequeued_messages', [name], totals.delivered],
     ['queue_acked_messages', [name], totals.acked],
     ['queue_retried_messages', [name], totals.retried],

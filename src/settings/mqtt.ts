@@ -1,6 +1,7 @@
 /** The `mqtt.*` settings. */
+
 import { GIB, KIB, MIB } from '../model/limits.ts';
-import { DEFAULT_TOPIC_MARK, RETAINED_TOPIC_MARK } from '../model/mqtt/mapping.ts';
+import { DEFAULT_TOPIC_MARK, PRESET_UNCONSUMED_BYTES, RETAINED_TOPIC_MARK } from '../model/mqtt/mapping.ts';
 import type { MqttOptions } from '../model/mqtt/options.ts';
 import { parseAutoSubscription, parseRewriteRule } from '../model/mqtt/rules.ts';
 import { optionalProtocol } from './listeners.ts';
@@ -151,7 +152,7 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
           retentionMs: HOUR_MS,
           retentionBytes: GIB,
           keepUnconsumed: true,
-          unconsumedBytesMax: 16 * GIB,
+          unconsumedBytesMax: PRESET_UNCONSUMED_BYTES,
           unconsumedOverflow: 'drop-oldest',
         },
       ],

@@ -94,8 +94,8 @@ export class StorageWorld {
 
   constructor(options: StorageOptions = {}) {
     this.#options = options;
-    // Disable time retention, because test records have old timestamps.
-    this.settings = { ...TOPIC_DEFAULTS, retentionMs: -1, ...options.settings };
+    // Disable time retention, because test records have old timestamps. This world has no coordinators to wait for.
+    this.settings = { ...TOPIC_DEFAULTS, retentionMs: -1, keepUnconsumed: false, ...options.settings };
     const functions = { scanSegment, noteSegmentKeys, filterSegment, findTime };
     this.world = new World({ seed: options.seed ?? 1, functions, checksInvariants: options.checksInvariants ?? false });
     this.start(options.shards ?? 1);

@@ -12,9 +12,9 @@ import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/shortened-retention.ts';
 import { isTiered, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
 import { UNDO_DOCUMENTS, undoEntries } from '../../../src/model/undo.ts';
+import { waitsNowFor } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
-import { waitsNowFor } from './work.ts';
 
 interface Owner {
   readonly log: PartitionLog;

@@ -15,6 +15,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queue.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
+import { coordinatorsOf, needsOf } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -25,7 +26,6 @@ import {
 } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import { PopGroups } from './pop-groups.ts';
-import { coordinatorsOf, needsOf } from './work.ts';
 
 interface Owner {
   readonly log: PartitionLog;

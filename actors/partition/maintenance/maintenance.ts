@@ -33,6 +33,7 @@ import {
   type TopicSettings,
   type WaitsFor,
 } from '../../../src/model/topic.ts';
+import { mayHaveWork, waitsNowFor } from '../../delivery/work.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { RetentionAnswer } from '../../queue-coordinator/contract.ts';
@@ -49,7 +50,6 @@ import { KeyIndexNotifier } from './key-index-notifier.ts';
 import { RetentionLosses } from './losses.ts';
 import { PartitionScrub } from './scrub.ts';
 import { UnconsumedRetention } from './unconsumed.ts';
-import { mayHaveWork, waitsNowFor } from './work.ts';
 
 export interface MaintenanceParts {
   readonly log: PartitionLog;

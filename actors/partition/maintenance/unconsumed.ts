@@ -2,19 +2,21 @@
  * Retention that waits for consumers. Before a segment is deleted, the coordinators of those consumers are asked for the
  * lowest offset that they need. A missing answer keeps everything.
  */
+
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { boundaryKeeping, expiredBefore, rollToReclaim } from '../../../src/core/log/partition/retention.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { HOLDERS_MAX, type Holder } from '../../../src/model/holders.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
+import { hasPresetLimit } from '../../../src/model/mqtt/mapping.ts';
 import { waitsFor } from '../../../src/model/topic.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
+import { coordinatorsOf, needsOf } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { RetentionAnswer, RetentionQuery } from '../../queue-coordinator/contract.ts';
 import type { PartitionIdentity } from '../contract.ts';
 import { PopGroups } from './pop-groups.ts';
-import { coordinatorsOf, needsOf } from './work.ts';
 
 export interface UnconsumedOwner {
   readonly log: PartitionLog;
@@ -139,7 +141,9 @@ export class UnconsumedRetention {
     const { end, dropBefore } = round.query;
     const needs = needsOf(metadata, round.query, round.answers);
     const lowest =
-      needs.unstarted.length > 0 ? Math.min(dropBefore, ...round.answers.map((one) => one.lowest)) : needs.lowest;
+      needs.unstarted.length > 0
+        ? Math.min(round.query.sparesWork ? 0 : dropBefore, ...round.answers.map((one) => one.lowest))
+        : needs.lowest;
     this.#lowest = lowest;
     this.#counted = Math.min(
       needs.unstarted.length > 0 ? lowest : end,
@@ -183,6 +187,7 @@ export class UnconsumedRetention {
       dropBefore: mayDrop && this.#overLimit ? boundaryKeeping(log, this.#bytesMax) : 0,
       popGroups: this.#popGroups.beginRound(),
       isWorkOnly: consumers !== 'all',
+      ...(mayDrop && hasPresetLimit(log.settings) && { sparesWork: true }),
       ...(guestsDropBefore > 0 && { guestsDropBefore }),
     };
     const coordinators = coordinatorsOf(metadata, identity === null ? 'none' : consumers);

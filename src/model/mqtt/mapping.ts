@@ -1,5 +1,7 @@
 /** The `mqttPrefix` topic setting, which decides where the messages of an MQTT topic name are stored. */
+
 import type { TopicId } from '../ids.ts';
+import { GIB } from '../limits.ts';
 import { utf8Bytes, writeUtf8 } from '../text.ts';
 import { isTopicName } from './topics.ts';
 
@@ -61,3 +63,12 @@ export function keyOf({ prefix }: Mapping, name: string): Uint8Array | null {
   writeUtf8(key, 0, text, key.length);
   return key;
 }
+
+/** The `unconsumedBytesMax` with which the broker creates the default topic. */
+export const PRESET_UNCONSUMED_BYTES = 16 * GIB;
+
+/** No user has chosen the limit of such a topic, so it drops only what MQTT sessions and groups have yet to receive. */
+export const hasPresetLimit = (settings: {
+  readonly mqttPrefix?: string;
+  readonly unconsumedBytesMax?: number;
+}): boolean => settings.mqttPrefix === DEFAULT_TOPIC_MARK && settings.unconsumedBytesMax === PRESET_UNCONSUMED_BYTES;

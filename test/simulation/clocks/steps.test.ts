@@ -225,7 +225,7 @@ for (const [direction, stepMs] of [
 
 test('records of a node that booted without a date stay for their retention time after the correction', (t) => {
   const scene = new Scene(t, -50 * 365 * DAY);
-  const topic = scene.do(scene.broker.createTopic('orders', { retentionMs: 5 * MINUTE }));
+  const topic = scene.do(scene.broker.createTopic('orders', { retentionMs: 5 * MINUTE, keepUnconsumed: false }));
   scene.do(scene.broker.publish(topic, 3));
   const countAfterStart = (): number => {
     scene.node.crash('process');

@@ -146,7 +146,7 @@ test.serial('a queue keeps the messages of a partition that was added while its 
     yield* site.cluster.sleep(LATER_MS);
     t.is(yield* site.stored(topic), 1);
     yield* site.call({ call: 'dropQueue', name: 'orders' });
-    yield* site.call({ call: 'alterSettings', changes: [{ key: 'undo.keepMs', value: '0' }] });
+    yield* site.call({ call: 'alterSettings', changes: [{ key: 'undo.keepMs', value: '0' }], validateOnly: false });
     yield* site.cluster.sleep(60_000);
     t.is(yield* site.stored(topic), 0);
   });
@@ -161,5 +161,27 @@ test.serial('a chosen limit discards unfinished messages, and counts them', (t) 
     yield* site.cluster.sleep(120_000);
     t.deepEqual([yield* site.stored(discarding), yield* site.stored(small)], [0, 0]);
     t.deepEqual([site.metric('topic_recent_discards'), site.metric('queue_recent_discards')], [10, 2]);
+  });
+});
+
+test.serial("the preset limit of MQTT's topic drops nothing for a native queue, unlike a chosen one", (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    const topic = yield* site.backlog('readings', {}, { deadLetterTopic: '' });
+    const overLimit = { end: 5, dropBefore: 3 };
+    t.is(yield* site.broker.lowestNeeded(topic, overLimit), 3);
+    t.is(yield* site.broker.lowestNeeded(topic, { ...overLimit, sparesWork: true }), 0);
+  });
+});
+
+test.serial('in an ordered queue, no message overtakes one that has used up its attempts', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    const queue = partOf(yield* site.backlog('ledger', {}, { ordered: 'all', deliveriesMax: 1, leaseMs: 1_000 }));
+    const acquire = { call: 'acquire', queue, messagesMax: 5, bytesMax: MIB, waitMs: 1_000 } as const;
+    t.is((yield* site.broker.call(acquire)).messages.length, 1);
+    yield* site.cluster.sleep(5_000);
+    t.deepEqual((yield* site.broker.call(acquire)).messages, []);
+    t.like((yield* site.call({ call: 'listQueues', name: 'ledger' })).queues, [{ parked: 1 }]);
   });
 });

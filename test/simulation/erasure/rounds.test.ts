@@ -83,7 +83,7 @@ simulated('small segments are merged, and an idle topic changes no file', functi
 });
 
 simulated(
-  'a dead letter leaves when its built-in queue has finished it or it has expired, whatever other queues do',
+  'a dead letter leaves only when its built-in queue has finished it, whatever its age and other queues',
   function* (t, { cluster, send, finish, onDisk }) {
     yield* send('expired', 'resolved');
     yield* finish('other', 0);
@@ -94,7 +94,10 @@ simulated(
     yield* cluster.sleep(1.5 * BOUND_MS);
     yield* send('young');
     yield* cluster.sleep(1.5 * BOUND_MS);
-    t.deepEqual(onDisk('expired', 'old', 'young'), ['young']);
+    t.deepEqual(onDisk('expired', 'old', 'young'), ['expired', 'old', 'young']);
+    yield* finish('topic.dlq', 0);
+    yield* cluster.sleep(BOUND_MS);
+    t.deepEqual(onDisk('expired', 'old', 'young'), ['old', 'young']);
   },
   'topic.dlq',
   2 * BOUND_MS,

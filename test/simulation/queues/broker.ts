@@ -3,6 +3,7 @@
 import { type BatcherResponse, batcherAddress } from '../../../actors/batcher/contract.ts';
 import { type CatalogResponse, catalogAddress } from '../../../actors/catalog/contract.ts';
 import { leaderAddress } from '../../../actors/messaging/leaders.ts';
+import type { RetentionAnswer, RetentionQuery } from '../../../actors/queue-coordinator/contract.ts';
 import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
@@ -130,6 +131,26 @@ export class Broker {
     const contents = new Map(messages.map((message) => [textOf(message), message]));
     if (contents.size < messages.length) this.cluster.violate(`${source.name} holds a message twice`);
     return contents;
+  }
+
+  /** The lowest offset of a topic's first partition that its queues need, if the records below `dropBefore` are to go. */
+  *lowestNeeded(
+    topic: Topic,
+    fields: Pick<RetentionQuery, 'end' | 'dropBefore' | 'sparesWork'>,
+  ): Task<number | undefined> {
+    const log = topic.partitions[0] as PartitionId;
+    const query = {
+      type: 'retentionQuery',
+      log,
+      identity: { topic: topic.id, index: 0 },
+      begin: 0,
+      before: 0,
+      expiredBytes: 0,
+      ...fields,
+    };
+    const coordinator = (metadata: ShardMetadata) =>
+      leaderAddress(metadata, coordinatorOfPartition(log), queueCoordinatorAddress);
+    return (yield* this.#ask<RetentionAnswer>(coordinator, query))?.lowest;
   }
 
   /** Undefined if the coordinator did not answer. */

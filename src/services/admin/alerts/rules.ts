@@ -138,8 +138,13 @@ export const APP_MEASURES = {
   },
 } satisfies Record<string, MeasureKind>;
 
-export const MEASURES = {
-  ...APP_MEASURES,
+/** Nodes of release 0.6.0 lack these. */
+export const WORK_MEASURES = {
+  parkedMessages: {
+    unit: 'parked messages; see "callboard queue describe"',
+    manual: 'docs/guides/troubleshooting.md#a-queue-is-stuck',
+    read: ({ samples, complete }) => ({ values: totalsBy(samples, 'queue_parked_messages'), complete }),
+  },
   discardedMessages: {
     unit: 'unfinished messages that a limit has discarded',
     manual: 'docs/reference/topic-settings.md#what-retention-waits-for',
@@ -155,6 +160,11 @@ export const MEASURES = {
       complete,
     }),
   },
+} satisfies Record<string, MeasureKind>;
+
+export const MEASURES = {
+  ...APP_MEASURES,
+  ...WORK_MEASURES,
   lagMessages: {
     unit: 'messages of lag',
     manual: 'docs/guides/troubleshooting.md#a-group-falls-behind',
@@ -318,6 +328,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('consumer-lag', 'lagMessages', 100_000, 300_000, 'warning'),
   rule('queue-backlog', 'queuePending', 100_000, 300_000, 'warning'),
   rule('dead-letters', 'deadLetters', 0, 60_000, 'warning'),
+  rule('queue-parked', 'parkedMessages', 0, 60_000, 'warning'),
   rule('messages-discarded', 'discardedMessages', 0, 0, 'warning'),
   rule('app-near-limit', 'appLimitPercent', 80, 60_000, 'warning'),
   rule('app-full', 'appsFull', 0, 0, 'critical'),
