@@ -20,7 +20,7 @@ import { newUndoId } from '../model/undo.ts';
 import type { ConsumerPlan } from './consumer-plan.ts';
 import type { Contents } from './contents.ts';
 import type { BackedUpLog } from './manifest.ts';
-import { expiryNotes, withoutRetention } from './restore.ts';
+import { withoutRetention } from './restore.ts';
 import { call, type Run } from './run.ts';
 import { namesOf, type Restore, type Restored } from './selective.ts';
 import { bytesOf } from './topic-copy.ts';
@@ -32,10 +32,9 @@ const REQUEST_CHARS = 64 * KIB;
 type Filled = ReadonlyMap<TopicId, TopicId>;
 
 export async function restoreWithConsumers(restore: Restore, plan: ConsumerPlan): Promise<Restored> {
-  const { backup, copy, choice } = restore;
+  const { copy, choice } = restore;
   const topics = [...plan.filled.values()];
   const notes = [...plan.notes];
-  if (choice.retention !== false) notes.push(...expiryNotes(topics, Date.now() - backup.manifest.createdAt));
   for (const topic of topics) notes.push(...(await copy.step('checkTopic', [recordOf(restore, topic)])).notes);
   if (!choice.dryRun) notes.push(...(await carryOut(restore, plan)));
   const changed = [...new Set(namesOf([...topics, ...plan.pending]))];

@@ -15,7 +15,7 @@ import { ConsumerPlan } from './consumer-plan.ts';
 import { Contents } from './contents.ts';
 import type { Manifest } from './manifest.ts';
 import { type Cluster, clusterOf, repeatsOf } from './repeats.ts';
-import { expiryNotes, withoutRetention } from './restore.ts';
+import { withoutRetention } from './restore.ts';
 import { restoreWithConsumers } from './restore-consumers.ts';
 import type { Run } from './run.ts';
 import {
@@ -84,7 +84,7 @@ const absent = (cluster: Cluster, topics: readonly Topic[]): Topic[] =>
   topics.filter(({ name }) => !cluster.topics.has(name));
 
 async function restoreRecords(restore: Restore, chosen: readonly Topic[]): Promise<Restored> {
-  const { backup, cluster, copy, choice } = restore;
+  const { cluster, copy, choice } = restore;
   const recordOf = (topic: Topic) => [
     { type: 'topic', topic: choice.retention === false ? withoutRetention(topic) : topic },
   ];
@@ -110,7 +110,6 @@ async function restoreRecords(restore: Restore, chosen: readonly Topic[]): Promi
       await copy.step('finishTopic', recordOf(topic));
     }
   }
-  if (choice.retention !== false) notes.unshift(...expiryNotes(topics, Date.now() - backup.manifest.createdAt));
   const names = { restored: namesOf(chosen), unchanged: namesOf(unchanged), subjects: namesOf(topics) };
   return { ...names, bytes: bytesOf(logs), notes, impact };
 }

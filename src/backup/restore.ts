@@ -36,7 +36,7 @@ interface Source extends LogId {
 }
 
 export interface RestoreOptions {
-  /** False switches retention by age off, so that an old backup does not expire at once. */
+  /** False switches retention by age off, so that the restored records do not expire. */
   readonly retention?: boolean | undefined;
   /** Accepts a cluster that cannot decrypt the credentials of the backup's mirrors. */
   readonly ignoreMirrorKeys?: boolean | undefined;
@@ -65,7 +65,6 @@ export async function restoreBackup(
       'INVALID_REQUEST',
       `${notes[0]}; add it to auth.encryptionKeys, or pass --ignore-mirror-keys`,
     );
-  if (retention) notes.push(...expiryNotes(topicsOf(metadata), Date.now() - manifest.createdAt));
   if (dryRun) return notes;
   const needs = await verifyBackup(target, manifest, run);
   const { startedAt, batchBytesMax } = await step('begin', { needs });
@@ -140,11 +139,6 @@ export const isVolatile = ({ settings }: Topic): boolean =>
 /** A topic with `keepUnconsumed` keeps what its consumers need anyway. */
 const expiresByAge = ({ settings }: Topic): boolean =>
   mayExpire(settings) && settings.retentionMs >= 0 && !settings.keepUnconsumed;
-
-export const expiryNotes = (topics: readonly Topic[], ageMs: number): string[] =>
-  topics
-    .filter((topic) => expiresByAge(topic) && topic.settings.retentionMs < ageMs)
-    .map(({ name }) => `topic ${name}: its records are older than its retentionMs; only --no-retention keeps them`);
 
 export function withoutRetention(topic: Topic): Topic {
   if (!expiresByAge(topic)) return topic;

@@ -71,6 +71,8 @@ export interface SyncCall {
   /** The age limit spares the records from this offset on. */
   readonly neededFrom?: number;
   readonly backlogBytes: number;
+  /** For each local segment that is not fully uploaded: its end offset, and a time that none of its appends is after. */
+  readonly appended: readonly (readonly [end: number, at: number])[];
 }
 
 export type RemoteCall =

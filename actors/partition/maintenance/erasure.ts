@@ -32,7 +32,7 @@ import {
   type Survey,
 } from '../../../src/core/log/compaction/sieve.ts';
 import { isSealed, type Segment } from '../../../src/core/log/partition/segment.ts';
-import { ageOf } from '../../../src/core/log/partition/segment-age.ts';
+import { ageOf, timestampBoundOf } from '../../../src/core/log/partition/segment-age.ts';
 import {
   type ErasurePolicy,
   erasurePolicyOf,
@@ -76,6 +76,12 @@ const MERGED_BYTES_MAX = 4 * MIB;
 /** How long a rewrite waits for the manifest of the previous one. */
 const SETTLE_MS = 20;
 const SETTLE_CHECKS_MAX = 100;
+
+/** A record with an old timestamp has not expired if it may have been appended recently. */
+const ruleFor = (segment: Segment, rule: ErasureRule): ErasureRule => ({
+  ...rule,
+  since: timestampBoundOf(segment, rule.since),
+});
 
 export class PartitionErasure {
   readonly #context: Context<Continuation>;
@@ -160,7 +166,7 @@ export class PartitionErasure {
       if (
         known === undefined ||
         known.firstOffset < rule.begin ||
-        (known.oldestTimestamp < rule.since && known.firstOffset < neededFrom)
+        (known.oldestTimestamp < ruleFor(segment, rule).since && known.firstOffset < neededFrom)
       )
         yield* this.#clean(segment, rule);
     }
@@ -251,7 +257,8 @@ export class PartitionErasure {
   }
 
   /** Rewrites the segment if the rule erases any of its records. Describes what is left, unless a step has failed. */
-  *#clean(segment: Segment, rule: ErasureRule): Task<Knowledge | undefined> {
+  *#clean(segment: Segment, ofRound: ErasureRule): Task<Knowledge | undefined> {
+    const rule = ruleFor(segment, ofRound);
     const found = yield* this.#scan(segment, rule);
     if (found === null) return undefined;
     const result = found.removed === 0 ? segment : yield* this.#rewrite([segment], rule);

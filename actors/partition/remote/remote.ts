@@ -169,6 +169,10 @@ export class PartitionRemote implements RemoteBounds {
     const released = target === this.#tier ? Math.min(log.releasedTo, log.highWatermark, this.#archivedTo) : 0;
     const begin = Math.max(this.begin, released);
     const backlogBytes = head.end < localBegin ? OBJECT_BYTES : this.#bytesFrom(head.end);
+    const now = this.#context.now();
+    const appended = log.segments
+      .filter(({ end }) => end > head.end)
+      .map(({ end, agesFrom }) => [end, Math.min(now, agesFrom ?? now)] as const);
     if (head.version === 0 && target.failure === null) this.#initialBacklog = log.sizeBytes;
     target.change(
       {
@@ -182,6 +186,7 @@ export class PartitionRemote implements RemoteBounds {
         keepFrom,
         ...(target === this.#tier && { neededFrom: maintenance.neededFrom }),
         backlogBytes,
+        appended,
         ...(hides && { hides }),
       },
       (failure) => {

@@ -370,7 +370,7 @@ function restore(context: CommandContext): Command {
     .option('--as <name>', 'the new name of each of --topics, in which * stands for the old one')
     .option('--consumers', 'restore the consumers of --topics too (default in the cluster that was backed up)')
     .option('--no-consumers', 'restore only the records of --topics, even if consumers will handle them again')
-    .option('--no-retention', 'set retentionMs to -1 in the restored topics, so that old records do not expire')
+    .option('--no-retention', 'set retentionMs to -1 in the restored topics, so that their records never expire')
     .option(
       '--ignore-mirror-keys',
       "restore although the nodes cannot decrypt the mirrors' credentials or the plugins' options",

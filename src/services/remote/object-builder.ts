@@ -78,7 +78,7 @@ export class ObjectBuilder {
         if (end >= limit) break;
         const time = readMaxTimestamp(batch);
         maxTimestamp = Math.max(maxTimestamp, time);
-        this.#agesFrom = Math.max(this.#agesFrom, time < 0 || isFarFuture(time, now) ? now : time);
+        if (!isFarFuture(time, now)) this.#agesFrom = Math.max(this.#agesFrom, time);
         length += batch.length;
         end = readNextOffset(batch);
       }

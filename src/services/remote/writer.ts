@@ -150,7 +150,8 @@ export class RemoteWriter {
     const { object, content } = await builder.build(merged[0]?.base ?? from, call.uploadTo);
     if (object.end <= head.end) throw new Error(`the new object ends at ${object.end}, not after ${head.end}`);
     await this.#put(head, object.name, content);
-    objects.push(object);
+    const appendedAt = call.appended.find(([end]) => end >= object.end)?.[1] ?? brokerTime().now();
+    objects.push({ ...object, agesFrom: Math.max(object.agesFrom, appendedAt) });
     obsolete.push(...merged);
     if (objects.length > PAGE_OBJECTS + MERGE_OBJECTS)
       pages.push(await this.#writePage(head, objects.splice(0, PAGE_OBJECTS)));

@@ -3,6 +3,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { connect as connectAmqp } from 'amqplib';
 import anyTest from 'ava';
@@ -158,7 +159,8 @@ test('a deletion reports what its dry run has reported', async (t) => {
 });
 
 test('a shorter retention reports the records that it then deletes, and spares those that are kept', async (t) => {
-  const old = { timestamp: Date.now() - 3_600_000 };
+  // Retention counts from the append, whatever the timestamps say.
+  const old = { timestamp: Date.now() - 3 * 3_600_000 };
   for (const [name, keepUnconsumed] of [
     ['clicks', false],
     ['kept', true],
@@ -170,12 +172,13 @@ test('a shorter retention reports the records that it then deletes, and spares t
   const preview = (name: string, settings: object) => admin.alterTopic(name, { settings, dryRun: true });
   t.like(await preview('clicks', { retentionMs: '2h' }), { deleted: 0, effects: [] });
   t.deepEqual(await preview('clicks', { retentionMs: '30d' }), { deleted: 0, effects: [], notes: [] });
-  t.like(await preview('kept', { retentionMs: '1min' }), { deleted: 0, effects: [] });
-  t.like(await preview('kept', { retentionMs: '1min', keepUnconsumed: false }), { deleted: 10 });
+  t.like(await preview('kept', { retentionMs: 1 }), { deleted: 0, effects: [] });
+  t.like(await preview('kept', { retentionMs: 1, keepUnconsumed: false }), { deleted: 10 });
   const overflowing = await preview('kept', { unconsumedBytesMax: 1, unconsumedOverflow: 'drop-oldest' });
   t.regex(overflowing.notes.join(), /For group stats: about 6 messages beyond unconsumedBytesMax/);
   await send('plugin.accounts.dlq', 2, old);
-  t.like(await preview('plugin.accounts.dlq', { retentionMs: '1min' }), {
+  await sleep(5);
+  t.like(await preview('plugin.accounts.dlq', { retentionMs: 1 }), {
     effects: [{ kind: 'dead letters', name: 'plugin.accounts', dropped: 2 }],
   });
   await admin.deleteTopic('plugin.accounts.dlq');
@@ -183,13 +186,13 @@ test('a shorter retention reports the records that it then deletes, and spares t
   await t.throwsAsync(preview('clicks', { engine: 'memory' }), { code: 'INVALID_SETTING' });
 
   const report = /Deletes 10 messages\.\n +For group stats: 6 messages dropped\./;
-  t.regex((await run('config set topics.retentionMs 1min --dry-run')).text, report);
+  t.regex((await run('config set topics.retentionMs 1 --dry-run')).text, report);
   t.regex((await run('config set groups.offsetRetentionMs 1min --dry-run')).text, /lose their offsets/);
-  writeFileSync(join(folder, 'short.yaml'), 'topics: [{ name: clicks, settings: { retentionMs: 1min } }]');
+  writeFileSync(join(folder, 'short.yaml'), 'topics: [{ name: clicks, settings: { retentionMs: 1 } }]');
   t.regex((await run(`apply ${join(folder, 'short.yaml')} --dry-run`)).text, report);
-  t.regex((await run('topic alter clicks --set retentionMs=1min --dry-run')).text, report);
+  t.regex((await run('topic alter clicks --set retentionMs=1 --dry-run')).text, report);
   t.is((await admin.describeTopic('clicks')).topic.settings.retentionMs, 7 * 86_400_000);
-  t.regex((await run('topic alter clicks --set retentionMs=1min')).text, report);
+  t.regex((await run('topic alter clicks --set retentionMs=1')).text, report);
   await until('the deletion', async () => (await stored('clicks')) === 0);
 });
 

@@ -3,6 +3,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import anyTest from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
@@ -27,11 +28,11 @@ async function hasKey(topic: string, key: string) {
   return false;
 }
 
-/** Creates a topic with the records a, b and c, which are a minute old. */
+/** Creates a topic with the records a, b and c, which are older than the short retentions of these tests. */
 async function aged(topic: string, settings: Partial<TopicSettings> = {}) {
   await admin.createTopic(topic, { settings });
-  const timestamp = Date.now() - 60_000;
-  await client.producer().sendBatch(['a', 'b', 'c'].map((value) => ({ topic, key: value, value, timestamp })));
+  await client.producer().sendBatch(['a', 'b', 'c'].map((value) => ({ topic, key: value, value })));
+  await sleep(50);
 }
 
 test('the records vanish at once, and the undo brings them and the inherited setting back', async (t) => {
@@ -79,7 +80,7 @@ test('raising the retention again shows no record, and the undo still does', asy
 test('two shortenings are undone newest first, and a deletion of records in between is final', async (t) => {
   await aged('twice');
   const first = await run('topic alter twice --set retentionMs=1h');
-  const second = await run('topic alter twice --set retentionMs=1s');
+  const second = await run('topic alter twice --set retentionMs=7');
   t.is(await node.trim('twice', 1), 0);
   t.true((await run(undoOf(first))).text.includes(undoOf(second)));
   await run(undoOf(second));
@@ -132,7 +133,7 @@ test('a limit on the size, and the end of keepUnconsumed, are undone too', async
   t.true(((await beginOf('large')) ?? 0) > 0);
   await aged('waiting', { keepUnconsumed: true });
   await admin.queues.declare('slow', { topics: 'waiting' });
-  await admin.alterTopic('waiting', { settings: { retentionMs: 1_000 } });
+  await admin.alterTopic('waiting', { settings: { retentionMs: 7 } });
   t.is(await beginOf('waiting'), 0);
   await admin.alterTopic('waiting', { settings: { keepUnconsumed: false } });
   t.is(await beginOf('waiting'), 3);
@@ -171,7 +172,11 @@ test('hidden records stay hidden after a restart, and a log that has lost its fi
   const own = await TestNode.start();
   t.teardown(() => own.dispose());
   await using other = await connect({ server: own.server });
-  const send = (topic: string) => other.producer().send({ topic, value: 'a', timestamp: Date.now() - 60_000 });
+  const send = (topic: string) =>
+    other
+      .producer()
+      .send({ topic, value: 'a' })
+      .then(() => sleep(50));
   const logs: number[] = [];
   for (const topic of ['whole', 'lost']) {
     logs.push(...(await other.admin().createTopic(topic, { partitions: 1 })).partitions);

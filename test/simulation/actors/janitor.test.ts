@@ -101,7 +101,7 @@ test('a replaced shard keeps all acknowledged records', (t) => {
   t.is(world.appended(65, batch(['on'])), found.length);
 });
 
-for (const [name, change] of Object.entries({ time: { retentionMs: 3_600_000 }, size: { retentionBytes: 0 } }))
+for (const [name, change] of Object.entries({ time: { retentionMs: 10_000 }, size: { retentionBytes: 0 } }))
   test(`a shorter retention by ${name} applies at once`, (t) => {
     const world = new StorageWorld({ settings: { segmentBytes: 15 * KIB } });
     for (let at = 0; at < 5; at++) world.appended(P, batch(['x'.repeat(10 * KIB)]));

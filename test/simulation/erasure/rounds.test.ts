@@ -25,6 +25,8 @@ function* setUp(cluster: SimulatedCluster, name: string, retentionMs: number) {
       broker.send(
         values.map((value) => ({ topic: topic.id, key: null, value: Buffer.from(`<${value}>`), headers: [] })),
       ),
+    sendDated: (value: string, timestamp: number) =>
+      broker.send([{ topic: topic.id, key: null, value: Buffer.from(`<${value}>`), headers: [], timestamp }]),
     *finish(name: string, ...positions: number[]): Task {
       const queue = { name, topic: topic.id, partition: id<never>(0) };
       yield* broker.call({ call: 'declareQueue', queue });
@@ -100,5 +102,20 @@ simulated(
     t.deepEqual(onDisk('expired', 'old', 'young'), ['old', 'young']);
   },
   'topic.dlq',
+  2 * BOUND_MS,
+);
+
+simulated(
+  'a record with an old timestamp expires by the time of its append',
+  function* (t, { cluster, send, sendDated, onDisk }) {
+    yield* send('first');
+    yield* cluster.sleep(1.5 * BOUND_MS);
+    yield* sendDated('late', cluster.world.clock.now() - 60 * BOUND_MS);
+    yield* cluster.sleep(1.9 * BOUND_MS);
+    t.deepEqual(onDisk('late'), ['late']);
+    yield* cluster.sleep(1.1 * BOUND_MS);
+    t.deepEqual(onDisk('first', 'late'), []);
+  },
+  'topic',
   2 * BOUND_MS,
 );

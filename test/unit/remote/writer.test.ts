@@ -73,7 +73,14 @@ class World {
 
   sync(uploadTo: number, call: Partial<SyncCall> = {}): Promise<RemoteHead> {
     const bounds = { begin: 0, localBegin: 0, logEnd: uploadTo, uploadTo, keepFrom: uploadTo, backlogBytes: 0 };
-    return this.writer.sync({ type: 'sync', head: this.head, retention: FOREVER, ...bounds, ...call });
+    return this.writer.sync({
+      type: 'sync',
+      head: this.head,
+      retention: FOREVER,
+      appended: [[uploadTo, 0]],
+      ...bounds,
+      ...call,
+    });
   }
 
   async offsets(query: Partial<ArchiveQuery> = {}): Promise<number[]> {
@@ -196,4 +203,12 @@ test('a frame that is changed, cut short or misplaced is rejected', (t) => {
     t.throws(() => unframe('key', 8, bytes.fill(bytes.readUInt8(at) ^ 1, at, at + 1)));
   });
   fc.assert(property, { seed: seedOf(1) });
+});
+
+test('an object of records with old timestamps ages from their append', async (t) => {
+  const world = new World();
+  const appendedAt = Date.now() - 60_000;
+  await world.sync(2, { appended: [[2, appendedAt]] });
+  t.like(await world.sync(2, { retention: { ...FOREVER, retentionMs: 3_600_000 } }), { begin: 0 });
+  t.like(await world.sync(2, { retention: { ...FOREVER, retentionMs: 30_000 } }), { begin: 2 });
 });

@@ -109,7 +109,8 @@ export function replaceGroup(log: PartitionLog, group: readonly Segment[], compa
   const { base, openedAt } = first;
   // The output does not show when its batches were appended, so it inherits the age of its youngest input.
   const agesFrom = group.reduce((latest, one) => Math.max(latest, one.agesFrom ?? latest), -1);
-  const segment = fromRecord({ base, openedAt, agesFrom, end: last.end, sealed: true, ...compacted });
+  const lateMs = group.reduce((most, one) => Math.max(most, one.lateMs), 0);
+  const segment = fromRecord({ base, openedAt, agesFrom, lateMs, end: last.end, sealed: true, ...compacted });
   log.segments.splice(log.segments.indexOf(first), group.length, segment);
   // Cached chunks still hold the uncompacted bytes.
   while (log.chunks[0] !== undefined && log.chunks[0].segment.base <= last.base) log.dropFirstChunk();

@@ -1,4 +1,5 @@
 /** The cleaner's filter for erasure. It runs in a pool thread, and also describes the records that remain. */
+import { readBaseTimestamp } from '../../../model/batch.ts';
 import { parseReportId } from '../../../model/job.ts';
 import { headerText, PROPERTY } from '../../../model/properties.ts';
 import type { OpenBatch } from './batch-filter.ts';
@@ -8,7 +9,7 @@ import { cover, type HeldOffsets, isHeld, type OffsetRange } from './held-offset
 export interface ErasureRule {
   /** The records below this offset are deleted. */
   readonly begin: number;
-  /** The records with an earlier timestamp have expired. */
+  /** A record has expired if its timestamp and the base timestamp of its batch are earlier. */
   readonly since: number;
   /** The records from this offset on do not expire, because work may need them. */
   readonly neededFrom?: number;
@@ -38,9 +39,11 @@ export function addSurvey(total: Survey, { firstOffset, oldestTimestamp, ranges 
 /** Returns whether each record stays, and adds those that do to the survey. */
 export function sieve(batch: OpenBatch, partition: number, rule: ErasureRule, survey: Survey): boolean[] {
   const { begin, since, neededFrom = Infinity, held, ofReports } = rule;
+  const baseTimestamp = readBaseTimestamp(batch.header);
   const verdicts: boolean[] = [];
   for (const records = batch.records(); records.next(); ) {
-    const { offset, timestamp } = records;
+    const { offset } = records;
+    const timestamp = records.timestamp < 0 ? -1 : Math.max(records.timestamp, baseTimestamp);
     // Any other record among the reports belongs to no job. The offset 0 of the catalog's log stands for that.
     const [log, logOffset] = ofReports
       ? (parseReportId(headerText(records.headers, PROPERTY.messageId) ?? '') ?? [0, 0])

@@ -21,6 +21,8 @@ export interface SegmentRecord {
   readonly maxTimestamp: number;
   /** Time from which the segment ages. Absent in rebuilt manifests and those of older versions. */
   readonly agesFrom?: number | null;
+  /** How long an append followed its batch's timestamp at most. Absent in rebuilt manifests and those of older versions. */
+  readonly lateMs?: number;
   /** When the segment was opened, in ms since the Unix epoch. */
   readonly openedAt: number;
   /** Closed to appends and fully indexed. */

@@ -118,7 +118,7 @@ export class PartitionLog {
    * complete state, and no later one is stored until those batches are repaired.
    */
   lastCompleteProducers: ProducersSnapshot | null = null;
-  /** Recovery estimated segment ages that have yet to be saved in the manifest. */
+  /** The manifest lacks segment ages that recovery has estimated, or a `lateMs` that erasure depends on. */
   hasUnsavedAges = false;
   /** The first batch since startup whose timestamp was too far ahead to count for retention. */
   firstFarFuture: Entry | null = null;
@@ -235,7 +235,7 @@ export class PartitionLog {
     };
     if (this.checkpoint !== 0) entry.checkpoint = this.checkpoint;
     this.place(chunk, batch, entry);
-    noteAppended(segment, batch, now);
+    if (noteAppended(segment, batch, now) && this.isErased) this.hasUnsavedAges = true;
     if (isFarFuture(entry.maxTimestamp, now)) this.firstFarFuture ??= entry;
     if (isDirect) this.direct.add(entry.base, segment, segment.bytes);
     if (this.inMemory) this.#markDurable();

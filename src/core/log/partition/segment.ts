@@ -18,6 +18,8 @@ export interface Segment {
   maxTimestamp: number;
   /** Time from which the segment ages; see segment-age.ts. Null (unknown) only during recovery. */
   agesFrom: number | null;
+  /** The longest time by which the append of a batch followed its base timestamp. */
+  lateMs: number;
   /** Closed to appends. */
   rolled: boolean;
   /** Earliest delete horizon in the segment, or -1. */
@@ -46,6 +48,7 @@ export function openSegment(base: Offset, now: number): Segment {
     entries: 0,
     maxTimestamp: -1,
     agesFrom: -1,
+    lateMs: 0,
     rolled: false,
     created: false,
     written: 0,
@@ -71,6 +74,7 @@ export function fromRecord(record: SegmentRecord): Segment {
     entries: record.entries,
     maxTimestamp: record.maxTimestamp,
     agesFrom: record.agesFrom ?? null,
+    lateMs: record.lateMs ?? 0,
     rolled: record.sealed,
     created: true,
     written: record.bytes,
@@ -81,7 +85,7 @@ export function fromRecord(record: SegmentRecord): Segment {
 }
 
 export function toRecord(segment: Segment): SegmentRecord {
-  const { base, generation, end, bytes, entries, maxTimestamp, openedAt, tombstonesUntil, agesFrom } = segment;
+  const { base, generation, end, bytes, entries, maxTimestamp, openedAt, tombstonesUntil, agesFrom, lateMs } = segment;
   const sealed = isSealed(segment);
-  return { base, generation, end, bytes, entries, maxTimestamp, openedAt, sealed, tombstonesUntil, agesFrom };
+  return { base, generation, end, bytes, entries, maxTimestamp, openedAt, sealed, tombstonesUntil, agesFrom, lateMs };
 }

@@ -1,4 +1,4 @@
-/** Retention of records with missing, unverified or absurd timestamps, across restarts, compaction and upgrades. */
+/** Retention of records with old, missing, unverified or absurd timestamps, across restarts, compaction and upgrades. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decodeManifest, encodeManifest } from '../../../../../src/core/log/format/manifest.ts';
@@ -36,6 +36,7 @@ function restart(world: StorageWorld, whileStopped = (_world: StorageWorld): voi
 }
 
 const batches: Record<string, (now: number) => Uint8Array> = {
+  'an old timestamp': (now) => datedBatch(now - 3_600_000),
   'no timestamp': () => datedBatch(-1),
   'no timestamp that bypasses the journal': () => datedBatch(-1, [0], { value: new Uint8Array(300 * KIB) }),
   'a timestamp before 1970': () => datedBatch(-5_000),
@@ -96,15 +97,12 @@ test('a compacted segment keeps the age of its youngest batch', (t) => {
   t.is(logStart(world), 2);
 });
 
-test('valid timestamps in the past or near future still decide retention', (t) => {
+test('a timestamp in the near future postpones retention', (t) => {
   for (const codec of ['none', 'gzip'] as const) {
     const world = new StorageWorld({ settings });
-    world.appended(P, datedBatch(nowOf(world) - 3_600_000, [0], { codec }));
-    world.run(0.6 * RETENTION_MS);
-    t.is(logStart(world), 1);
     world.appended(P, datedBatch(nowOf(world) + 3_600_000, [0], { codec }));
     world.run(2 * RETENTION_MS);
-    t.is(logStart(world), 1);
+    t.is(logStart(world), 0);
   }
 });
 
