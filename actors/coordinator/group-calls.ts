@@ -31,8 +31,9 @@ import {
   forgetTopics,
   inheritOffsets,
   resetMemoryTopicOffsets,
+  startAddedPartitions,
 } from '../../src/core/group/offsets/offsets.ts';
-import { topicOf } from '../../src/core/group/partition-sets.ts';
+import { type PartitionKey, partitionOf, topicOf } from '../../src/core/group/partition-sets.ts';
 import type { GroupRecord } from '../../src/core/group/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { unreachable } from '../../src/model/assert.ts';
@@ -362,6 +363,8 @@ export class GroupCalls {
     if (this.#log.refusal !== null || before === topic.partitions.length) return;
     // Classic consumers know a topic only by its name, and would go on at their offsets in the one that an undo has replaced.
     if (before === undefined && topic.absorbed !== undefined) this.#classic.evictReaders(topic.name);
+    if (before !== undefined)
+      for (const group of [...this.#groups.all()]) if (group.nativeTopics?.has(topic.id)) this.#adapt(group);
     for (const group of [...this.#groups.occupied]) if (wants(group, this.topics, topic.name)) this.#adapt(group);
   }
 
@@ -379,17 +382,45 @@ export class GroupCalls {
     this.#shares.expire(this.#context.monotonic());
     this.#unscanned ??= this.#groups.all();
     const step = takeNext(this.#unscanned, GROUPS_PER_EXPIRY_STEP);
-    const { time } = this.#context;
-    const { offsetRetentionMs: keptMs } = this.#rules;
-    const components = componentsOf(this.metadata.documents);
-    for (const group of step) {
-      const owner = components.declaredFor(group.name);
-      // The offsets in a topic that is kept for undo must last until it returns.
-      if (this.#holdsKeptOffsets(group)) continue;
-      this.#log.propose(expire(this.#groups, this.topics, group, time.now(), keptMs, time.expiryTime(keptMs), owner));
-    }
+    const asked = new Set<PartitionKey>();
+    const undecided = new Set<Group>();
+    for (const group of step)
+      this.#expireOffsets(group, (key) => {
+        undecided.add(group);
+        asked.add(key);
+        return true;
+      });
+    if (undecided.size > 0) this.#expireIfRead([...undecided], [...asked]);
     if (step.length < GROUPS_PER_EXPIRY_STEP) this.#unscanned = null;
     return this.#unscanned !== null;
+  }
+
+  #expireOffsets(group: Group, mayHaveUnread: (key: PartitionKey) => boolean): void {
+    // The offsets in a topic that is kept for undo must last until it returns.
+    if (this.#holdsKeptOffsets(group)) return;
+    const { time } = this.#context;
+    const { offsetRetentionMs: keptMs } = this.#rules;
+    const owner = componentsOf(this.metadata.documents).declaredFor(group.name);
+    this.#log.propose(
+      expire(this.#groups, this.topics, group, time.now(), keptMs, time.expiryTime(keptMs), owner, mayHaveUnread),
+    );
+  }
+
+  /** Asks the partitions what they store. If one does not respond, its groups are left to the next scan. */
+  #expireIfRead(groups: readonly Group[], keys: readonly PartitionKey[]): void {
+    const queries = keys.flatMap((key) => {
+      const partition = this.topics.partition(topicOf(key), partitionOf(key));
+      return partition === undefined ? [] : { key, partition, ask: { type: 'describe' } as const };
+    });
+    this.#administration.queries.ask(queries, (responses) => {
+      const stored = new Map(queries.map(({ key }, index) => [key, responses[index]]));
+      for (const group of groups)
+        if (this.#log.refusal === null && this.#groups.get(group.name) === group)
+          this.#expireOffsets(group, (key) => {
+            const log = stored.get(key);
+            return log?.type !== 'described' || Math.max(log.begin, group.offsets.get(key)?.offset ?? 0) < log.end;
+          });
+    });
   }
 
   #holdsKeptOffsets({ offsets }: Group): boolean {
@@ -425,6 +456,7 @@ export class GroupCalls {
         (topic) => this.topics.byId(topic) !== undefined || this.metadata.storedTopic(topic) !== undefined,
       ),
     );
+    this.#log.propose(startAddedPartitions(this.#groups, this.topics, group, this.committedAt));
     this.#log.propose(refreshGroup(this.#groups, this.topics, group.name));
     this.changed(group.name);
   }

@@ -53,8 +53,8 @@ export interface ConsumerOptions extends ReadOptions {
   /** Topic names. A topic that does not exist yet is consumed once it is created. */
   readonly topics: readonly string[] | string;
   /**
-   * Start position for partitions without a committed offset, including partitions added later. The default is `end`,
-   * as in Kafka's clients. Use `begin` if no message may be missed.
+   * Start position for partitions without a committed offset. The default is `end`, as in Kafka's clients. A partition
+   * that is added to a topic which the group already reads starts at its beginning.
    */
   readonly from?: TimedPosition;
   /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits, and `run` for a message that it retries. */

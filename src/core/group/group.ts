@@ -99,6 +99,9 @@ const NO_MEMBERS = new Membership();
 /** True for a classic-protocol member of a KIP-848 group. */
 export const isClassicMember = ({ subscription }: Member): boolean => subscription.classic !== null;
 
+/** Kafka's KIP-848 members cannot choose their session timeout, and the JavaScript client always does. */
+const isNative = ({ sessionMs, classic }: Subscription): boolean => sessionMs !== null && classic === null;
+
 const FORGOTTEN_MAX = 16;
 const NONE_FORGOTTEN: readonly TopicId[] = [];
 
@@ -118,6 +121,7 @@ export class Group {
   #bytes = 0;
   #topics = NO_TOPICS;
   #assignmentBytes = 0;
+  #nativeTopics: Map<TopicId, number> | null = null;
 
   constructor(name: string) {
     this.name = name;
@@ -167,6 +171,14 @@ export class Group {
   /** The partition counts that the target assignment was computed from. */
   get topics(): ReadonlyMap<TopicId, number> {
     return this.#topics;
+  }
+
+  /**
+   * Null unless the group is one of the JavaScript client, which it stays until a Kafka client joins it while it is empty.
+   * For each topic that it reads or has offsets in, the partitions from this index on were added since, and have no offset.
+   */
+  get nativeTopics(): ReadonlyMap<TopicId, number> | null {
+    return this.#nativeTopics;
   }
 
   /** Subscribed topic names, including topics that do not exist. */
@@ -220,7 +232,8 @@ export class Group {
     const { protocolType = '', protocol = '' } = this.#generation ?? {};
     const generation = this.#generation === null ? 0 : GENERATION_BYTES + 2 * (protocolType.length + protocol.length);
     const members = this.#membership === NO_MEMBERS ? 0 : MEMBERSHIP_BYTES + this.#assignmentBytes;
-    return generation + members + TOPIC_BYTES * this.#topics.size + PENDING_BYTES * this.pending.size;
+    const topics = this.#topics.size + (this.#nativeTopics === null ? 0 : 2 + this.#nativeTopics.size);
+    return generation + members + TOPIC_BYTES * topics + PENDING_BYTES * this.pending.size;
   }
 
   apply(record: Exclude<GroupRecord, { readonly type: 'settings' }>): void {
@@ -281,6 +294,7 @@ export class Group {
         this.#stale = record.stale;
         this.#kind = record.kind;
         this.#forgotten = record.forgotten ?? NONE_FORGOTTEN;
+        if (record.nativeTopics !== undefined) this.#nativeTopics = new Map(record.nativeTopics);
         break;
       case 'deleted':
         assert(this.#membership.members.size === 0, `group ${this.name} is deleted with members`);
@@ -308,7 +322,8 @@ export class Group {
     yield* this.pending.snapshot(group, offsets);
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
     const forgotten = this.#forgotten.length > 0 && { forgotten: this.#forgotten };
-    yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind, ...forgotten };
+    const native = this.#nativeTopics !== null && { nativeTopics: [...this.#nativeTopics] };
+    yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind, ...forgotten, ...native };
   }
 
   *#memberSnapshot(member: Member): Generator<GroupRecord> {
@@ -327,6 +342,7 @@ export class Group {
       `group ${this.name} starts a classic generation while it has KIP-848 members`,
     );
     this.#kind = 'classic';
+    this.#nativeTopics = null;
     this.#generation = new Generation(record);
     this.#epoch = Math.max(this.#epoch, record.generation);
     this.#emptiedAt = null;
@@ -342,6 +358,8 @@ export class Group {
     this.#kind = 'consumer';
     this.#generation = null;
     this.#emptiedAt = null;
+    if (isNative(subscription)) this.#nativeTopics ??= new Map();
+    else if (this.#membership.members.size === 0) this.#nativeTopics = null;
     const before = this.#membership.members.get(replaces ?? id);
     if (before === undefined || !sameAssignorInput(before.subscription, subscription)) this.#stale = true;
     if (before !== undefined && replaces === null) {
@@ -391,6 +409,11 @@ export class Group {
     this.#topics = record.topics.length === 0 ? NO_TOPICS : new Map(record.topics);
     this.#assignmentBytes = record.topics.reduce((sum, [, partitions]) => sum + PARTITION_BYTES * partitions, 0);
     for (const [member, places] of record.targets) this.#known(member).target = new Set(unpackPartitions(places));
+    const native = this.#nativeTopics;
+    if (native === null) return;
+    for (const [topic, partitions] of record.topics) if (!native.has(topic)) native.set(topic, partitions);
+    const committed = new Set([...this.#offsets.keys()].map(topicOf));
+    for (const topic of native.keys()) if (!this.#topics.has(topic) && !committed.has(topic)) native.delete(topic);
   }
 
   #step(record: Extract<GroupRecord, { readonly type: 'step' }>): void {
@@ -423,11 +446,14 @@ export class Group {
     this.#dropOffset(key);
     this.#offsets.set(key, movedAt < committed.at ? { ...committed, movedAt } : committed);
     this.#bytes += offsetBytes(committed.metadata);
+    if (entry[1] >= (this.#nativeTopics?.get(topicOf(key)) ?? Infinity))
+      this.#nativeTopics?.set(topicOf(key), entry[1] + 1);
   }
 
   #forget(topics: ReadonlySet<TopicId>): void {
     this.#forgotten = [...this.#forgotten, ...topics].slice(-FORGOTTEN_MAX);
     this.pending.forget(topics);
+    for (const topic of topics) this.#nativeTopics?.delete(topic);
     for (const key of this.#offsets.keys()) if (topics.has(topicOf(key))) this.#dropOffset(key);
   }
 

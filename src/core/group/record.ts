@@ -139,6 +139,8 @@ export type GroupRecord = { readonly group: string } & (
       readonly stale: boolean;
       readonly kind: GroupKind;
       readonly forgotten?: readonly TopicId[];
+      /** See `Group.nativeTopics`. Earlier releases ignore it. */
+      readonly nativeTopics?: readonly (readonly [id: TopicId, partitions: number])[];
     }
 );
 /**

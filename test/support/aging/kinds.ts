@@ -79,7 +79,7 @@ export class Churn {
         ...ANY.map((type) => ({ user: USER, action: 'all', type, name: '*' }) as const),
         { user: '*', action: 'write', name: 'open' },
       ]);
-    for (const topic of ['open', 'events', 'empty']) await root.admin().createTopic(topic);
+    for (const topic of ['open', 'empty']) await root.admin().createTopic(topic);
     const churn = new Churn(nodes, files, root);
     await churn.#addPlugin('devices');
     await churn.#http(nodes[0]?.admin, 'POST', '/registry/subjects/number/versions', { schema: '"int"' });
@@ -114,7 +114,14 @@ export class Churn {
         await this.root.admin().limitGroup(name, { messagesPerSecondMax: 100 });
         await this.#api(`DELETE /groups/${name}`);
       }),
-    'abandoned-group': (name) => this.#consumeOnce(name, 'events'),
+    /** It leaves no message unread, or it would keep its offsets. */
+    'abandoned-group': async (name) => {
+      const assigned = Promise.withResolvers<unknown>();
+      await using consumer = this.root.consumer({ group: name, topics: ['empty'], onAssigned: assigned.resolve });
+      consumer.join();
+      await assigned.promise;
+      await consumer.commit();
+    },
     'share-group': (name) =>
       this.#withTopic(name, async () => {
         const member = new ShareMember(name);
@@ -371,9 +378,9 @@ export class Churn {
     });
   }
 
-  async #consumeOnce(group: string, topic = group): Promise<void> {
-    await this.#producer.send({ topic, value: 'x' });
-    await using consumer = this.root.consumer({ group, topics: [topic], from: 'begin' });
+  async #consumeOnce(name: string): Promise<void> {
+    await this.#producer.send({ topic: name, value: 'x' });
+    await using consumer = this.root.consumer({ group: name, topics: [name], from: 'begin' });
     for await (const message of consumer) {
       consumer.markProcessed(message);
       break;

@@ -1,7 +1,7 @@
 /**
  * Expires committed offsets (KIP-211), and deletes groups that have neither members nor offsets. Retention counts from
  * the commit or from when the group was found empty, whichever is later. In a group with members, only offsets of
- * unsubscribed topics expire.
+ * unsubscribed topics expire. A group of the JavaScript client keeps its offsets while it has unread messages that are stored.
  */
 
 import type { Component } from '../../../model/components.ts';
@@ -18,6 +18,7 @@ const PARTITIONS_PER_RECORD_MAX = 5_000;
 /**
  * @param at Unix time in ms.
  * @param owner the component that was declared for the group, whose offsets last as long as it needs them.
+ * @param mayHaveUnread whether the partition of an expired offset may store messages from that offset on.
  */
 export function* expire(
   groups: Groups,
@@ -27,6 +28,7 @@ export function* expire(
   retentionMs: number,
   expiryTime = at,
   owner?: Component,
+  mayHaveUnread: (key: PartitionKey) => boolean = () => true,
 ): Steps {
   const vacant = groups.vacant(group.name);
   // An empty group survives the scan that first finds it, so that clients have time to describe or delete it.
@@ -43,6 +45,8 @@ export function* expire(
         (vacant || isUnread(groups, topics, group, key))
       )
         old.push(key);
+  // Each is asked about, so that the caller learns of all partitions at once.
+  if (group.nativeTopics !== null && old.filter(mayHaveUnread).length > 0) return null;
   for (let from = 0; from < old.length; from += PARTITIONS_PER_RECORD_MAX)
     yield {
       group: group.name,

@@ -117,6 +117,18 @@ export function emptyGroup(groups: Groups, name: string): Result<Group> {
   return ok(group);
 }
 
+/** A group of the JavaScript client reads an added partition from its beginning, wherever a new group would start. */
+export function* startAddedPartitions(groups: Groups, topics: Topics, group: Group, at: number): Steps {
+  for (const [topic, known] of group.nativeTopics ?? []) {
+    const offsets: CommittedEntry[] = [];
+    for (let partition = known; partition < (topics.byId(topic)?.partitions ?? 0); partition++)
+      offsets.push([topic, partition, 0, '', -1, at]);
+    if (offsets.length > 0 && !groups.atMemoryLimit)
+      yield* splitRecord({ group: group.name, type: 'offsets', offsets });
+  }
+  return null;
+}
+
 /**
  * An undo has replaced a topic with the one that had its name before. A group that has only known the newer topic
  * continues where that topic's records begin.

@@ -21,10 +21,11 @@ function made(): MachineWorld {
 }
 const commit = (world: MachineWorld, ...offsets: CommittedEntry[]): void =>
   void world.carryOut([{ group: GROUP, type: 'offsets', offsets }]);
-/** Runs an expiry scan. Returns the topics that still have offsets, or null if the group is deleted. */
+/** Runs an expiry scan in which no message is unread. Returns the topics that still have offsets, or null if the group is deleted. */
 function left(world: MachineWorld, at: number): number[] | null {
   const { group } = world;
-  if (group !== undefined) world.carryOut(expire(world.groups, world.topics, group, at, RETENTION_MS));
+  if (group !== undefined)
+    world.carryOut(expire(world.groups, world.topics, group, at, RETENTION_MS, at, undefined, () => false));
   return world.group === undefined ? null : [...world.group.offsets.keys()].map((key) => Math.floor(key / 16_384));
 }
 
