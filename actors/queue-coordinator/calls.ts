@@ -219,6 +219,7 @@ export class QueueCalls {
       return;
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
+    else if (declaration.unlessAdded && ref.partition > 0) caller.respond(unknownQueue(ref));
     else {
       const waiting: (() => void)[] = [];
       this.#creating.set(keyOf(ref), waiting);
@@ -385,7 +386,7 @@ export class QueueCalls {
         );
         break;
       case 'describeQueue':
-        caughtUp((end) => ({ call, report: this.#report(queue, end) }));
+        caughtUp((end) => ({ call, report: this.#report(queue, end), partitionsAtStart: queue.partitionsAtStart }));
         break;
       case 'purgeQueue':
         this.#catchUp(queue, caller, (end) => this.#purge(queue, end, request, caller));

@@ -432,6 +432,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (exceeded !== null) return { ok: false, fault: exceeded };
     // Ids follow the clock, because those of transient queues are not logged.
     const id = existing?.id ?? Math.max(this.state.lastId + 1, this.now * 1_000);
+    const isFirst = options.start !== undefined && 'topic' in ref && ref.partition === 0;
+    const partitionsAtStart = isFirst ? this.client.topics.get(ref.topic)?.partitions.length : undefined;
     const record = {
       type: 'declared',
       id,
@@ -439,6 +441,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
       settings: overriddenSettings(settings),
       start: options.start,
       ...(options.start && { began: options.start[1] }),
+      ...(partitionsAtStart && { partitionsAtStart }),
       ...(runAs && { runAs }),
     } as const;
     if (existing?.transient ?? options.transient) this.state.apply(record, true);

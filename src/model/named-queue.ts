@@ -27,7 +27,7 @@ export const NATIVE_BACKOFF: Backoff = { type: 'exponential', initialMs: 1_000, 
 
 /** Settings that apply only to Kafka share consumers. */
 export interface ShareSettings {
-  /** Where a partition starts when it is first fetched. A number is an age in ms. */
+  /** Where the group starts in the partitions that a topic has when it is first fetched. A number is an age in ms. */
   readonly offsetReset: 'begin' | 'end' | number;
   // Out of date if an earlier release has changed the age since.
   /** That age as the Kafka client wrote it. */

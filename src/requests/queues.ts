@@ -26,6 +26,8 @@ export interface QueueDeclaration {
   readonly reorders?: boolean;
   /** Where a new partition queue starts; by default at the beginning. */
   readonly from?: OffsetAt | number;
+  /** `from` is not for a partition that was added later. If it may be one, a missing queue is `UNKNOWN_QUEUE`. */
+  readonly unlessAdded?: boolean;
   /** For a connection that serves several users. By default the connection's user declares the queue. */
   readonly principal?: Principal;
   /** The version of the named queues' definitions that `settings` come from. A later definition overrides them. */
@@ -242,7 +244,8 @@ export type QueueReply =
   | AcquireReply
   | SettleReply
   | Replies<'declareQueue', { readonly report: QueueReport; readonly count?: number }>
-  | Replies<'describeQueue' | 'resetQueue', { readonly report: QueueReport }>
+  | Replies<'describeQueue', { readonly report: QueueReport; readonly partitionsAtStart?: number | undefined }>
+  | Replies<'resetQueue', { readonly report: QueueReport }>
   | Replies<'deleteQueue' | 'purgeQueue' | 'unparkQueue' | 'removeMessages', { readonly count: number }>
   | Replies<'peekQueue', { readonly messages: readonly Delivery[] }>
   /** `next` is the position that continues the list, unless it has ended. */

@@ -3,7 +3,8 @@
  * more than it asked for. If all are empty, they are long-polled together, and the first delivery ends the other polls.
  * A part that does not respond is left behind, so that the messages of the others reach the consumer within their leases.
  */
-import { fault, type Result } from '../../../src/model/faults.ts';
+import { fault, ok, type Result } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import { id } from '../../../src/model/ids.ts';
 import {
   declaredSettings,
@@ -13,7 +14,7 @@ import {
   retryTopicOf,
   SHARE_DEFAULTS,
 } from '../../../src/model/named-queue.ts';
-import type { QueueRef } from '../../../src/model/queue.ts';
+import type { PartitionQueueRef, QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
@@ -45,6 +46,7 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     settings,
     definitionsVersion: context.metadata.documents.version(QUEUE_DOCUMENTS),
     from: typeof reset === 'number' ? { timestamp: id(Math.max(0, context.now() - reset)) } : reset,
+    ...(reset !== 'begin' && supports(context.metadata.cluster, 'safeDefaults') && { unlessAdded: true }),
   };
   const queues =
     definition.kind === 'indexed' ? [{ name }] : places.map((topicPartition) => ({ name, ...topicPartition }));
@@ -67,6 +69,17 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     new Reception(context, round, acquireOptions, then).start(round.bytesMax === 0 ? [] : queues);
   if ((request.bytesMin ?? 0) > 1) accumulate(context, request, settings.leaseMs, receiveOnce, respond);
   else receiveOnce(request, respond);
+}
+
+/**
+ * Whether the partition was added after the share group began to read its topic. All its records are then new to the group,
+ * so it starts at its beginning (KAFKA-20742). A queue of an earlier release has no count, and had all partitions of its time.
+ */
+function wasAdded(context: RequestContext, queue: PartitionQueueRef, then: (added: Result<boolean>) => void): void {
+  askQueue(context, { call: 'describeQueue', queue: { ...queue, partition: id(0) } }, (first) => {
+    if (first.ok) then(ok(queue.partition >= (first.value.partitionsAtStart ?? 0)));
+    else then(first.fault.code === 'UNKNOWN_QUEUE' ? ok(false) : first);
+  });
 }
 
 /** A long poll then ends early, so that its worker can ask for the other partitions, or with the new settings. */
@@ -196,11 +209,19 @@ class Reception {
       bytesMax: Math.ceil(bytesMax / shares),
       waitMs,
     };
-    askQueue(
-      this.#context,
-      { call: 'acquire', queue, ...this.#acquireOptions, owner, raw: (share || stored) && 'topic' in queue, ...limits },
-      then,
-    );
+    const raw = (share || stored) && 'topic' in queue;
+    const request: AcquireRequest = { call: 'acquire', queue, ...this.#acquireOptions, owner, raw, ...limits };
+    askQueue(this.#context, request, (reply) => {
+      const { declare } = request;
+      if (reply.ok || reply.fault.code !== 'UNKNOWN_QUEUE' || !declare?.unlessAdded || !('topic' in queue))
+        return then(reply);
+      wasAdded(this.#context, queue, (added) => {
+        if (!added.ok) return then(added);
+        const decided = { ...declare, unlessAdded: false, ...(added.value && { from: 'begin' as const }) };
+        const isOver = this.#hasResponded || this.#leased > 0;
+        askQueue(this.#context, { ...request, declare: decided, waitMs: isOver ? 0 : waitMs }, then);
+      });
+    });
   }
 
   /** Each part may exceed its share of the limits, so too much can arrive at once. The surplus is released, as are late messages. */

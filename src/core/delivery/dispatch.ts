@@ -145,6 +145,7 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
  * - A keyed queue leases nothing while the key of a slot is unknown.
  * - A lease needs credit of its consumer, and must be within the queue's limits on concurrency and on rates. Credit in
  *   bytes need only be positive, so the last message may overdraw it.
+ * - A consumer gets no suspect (`Queue.isSuspect`) while it works on another, so one crash ends at most one message.
  * - A consumer gets the record that the slot refers to, is the only holder of the lease, and gets a lease id that is
  *   higher than any earlier one of that message.
  * - No consumer is called until all leases of the round are complete, because a consumer may change the queue.
@@ -171,6 +172,8 @@ export class Dispatch {
   #last: Share | null = null;
   /** For the consumer that is being served, if it takes runs: the last message of each key that it has been given. */
   #runs: Map<string, Slot> | undefined;
+  /** The last consumer that has had to leave a suspect to the others. */
+  #busy: Consumer | null = null;
   /** The work of the round so far, and the bytes that it has leased. */
   #steps = 0;
   #bytes = 0;
@@ -223,9 +226,10 @@ export class Dispatch {
       const stop = this.#takeTurns(eligible);
       if (stop === null) continue;
       const [end, consumer] = stop;
-      if (end !== 'drained' || consumer.names === undefined) return end;
-      // There may be jobs for consumers with other names.
-      eligible = eligible.filter((other) => !hasSameNames(consumer, other));
+      const isBusy = consumer === this.#busy;
+      if (end !== 'drained' || (consumer.names === undefined && !isBusy)) return end;
+      // There may be suspects for other consumers, and jobs for consumers with other names.
+      eligible = eligible.filter((other) => (isBusy ? other !== consumer : !hasSameNames(consumer, other)));
       idle = end;
     }
   }
@@ -286,11 +290,23 @@ export class Dispatch {
         return 'loading';
       }
       if (entry === undefined) return 'drained';
-      const known = names && window.get(entry.position);
-      if (known?.name !== undefined && !names?.has(known.name)) {
+      const known = names || window.counts.ready > 0 || this.#runs ? window.get(entry.position) : undefined;
+      if (names && known?.name !== undefined && !names.has(known.name)) {
         this.#pass(known);
         this.#steps--;
         continue;
+      }
+      if (known !== undefined && queue.isSuspect(known)) {
+        if (consumer.once && this.#shareOf(consumer) !== undefined) {
+          consumer.credit.messages = 0;
+          return null;
+        }
+        if (queue.hasSuspect(consumer)) {
+          window.pass(known);
+          this.#busy = consumer;
+          this.#steps--;
+          continue;
+        }
       }
       if (entry instanceof Page) {
         this.#source.loadHead(queue, entry);
@@ -415,6 +431,10 @@ export class Dispatch {
     if (sharedCredit !== undefined) {
       sharedCredit.messages--;
       sharedCredit.bytes -= bytes;
+    }
+    if (this.#queue.isSuspect(slot)) {
+      this.#queue.noteSuspect(slot);
+      if (consumer.once) credit.messages = 0;
     }
     this.#throttle(bytes);
     slot.deliveries++;

@@ -27,6 +27,8 @@ export type QueueRecord =
       readonly start?: readonly [PartitionId, number] | undefined;
       /** Where the partition queue started. In a snapshot, `start` is where it has got to. */
       readonly began?: number | undefined;
+      /** See `Queue`. Earlier releases ignore it. */
+      readonly partitionsAtStart?: number;
       readonly runAs?: Principal;
       /** Creates a kept queue, which does not take the name in `ref`. */
       readonly kept?: Kept;
@@ -437,10 +439,11 @@ export class QueueState {
     yield { type: 'deleted', id: this.lastId };
     for (const queue of this.queues.values()) {
       if (queue.transient) continue;
-      const { id, ref, settings, window, runAs, began, kept } = queue;
+      const { id, ref, settings, window, runAs, began, partitionsAtStart, kept } = queue;
       const start = window.backlog.indexed ? undefined : ([window.backlog.log, window.backlog.next] as const);
       const declared = { type: 'declared', id, ref, settings: overriddenSettings(settings), start } as const;
-      yield { ...declared, ...(began !== undefined && { began }), ...(runAs && { runAs }), ...(kept && { kept }) };
+      const origin = { ...(began !== undefined && { began }), ...(partitionsAtStart && { partitionsAtStart }) };
+      yield { ...declared, ...origin, ...(runAs && { runAs }), ...(kept && { kept }) };
       if (queue.isExtended) {
         yield { ...extensionOf(queue), asideEnd: window.deferredEnd };
         for (const change of queue.duplicates?.snapshot() ?? []) yield { type: 'duplicates', id, ...change };
@@ -460,7 +463,7 @@ export class QueueState {
   }
 
   #declare(
-    { id, ref, start, began, settings: overrides, runAs, kept }: QueueRecord & { type: 'declared' },
+    { id, ref, start, began, partitionsAtStart, settings: overrides, runAs, kept }: QueueRecord & { type: 'declared' },
     transient: boolean,
   ): void {
     const text = JSON.stringify(overrides);
@@ -481,6 +484,7 @@ export class QueueState {
     queue.settings = settings;
     queue.runAs = runAs;
     queue.began = began ?? queue.began;
+    queue.partitionsAtStart ??= partitionsAtStart;
     if (settings.jobs) queue.duplicates ??= new Duplicates();
     this.attribute(runAs?.user, queue.charged);
     queue.throttledUntil = 0;

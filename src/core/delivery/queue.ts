@@ -185,6 +185,8 @@ export class Queue {
   totals = emptyTotals();
   /** The offset at which a partition queue started. Earlier releases did not log it. */
   began: number | undefined;
+  /** Of the queue of a topic's first partition: how many partitions the topic had when the queue started. */
+  partitionsAtStart: number | undefined;
   /** When a native indexed queue was last bound to a topic, or loaded. Unix ms. */
   boundAt = 0;
   /** When a POP queue was found unused, in Unix ms. */
@@ -235,6 +237,8 @@ export class Queue {
   duplicates: Duplicates | undefined;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   recovered: readonly number[] | 'all' | null = null;
+  /** The suspects that consumers are working on, and some that have been settled since. See {@link isSuspect}. */
+  #suspects: Slot[] | null = null;
   readonly #environment: QueueEnvironment;
 
   constructor(
@@ -637,6 +641,8 @@ export class Queue {
     const { action, delayMs, reason, stallsMax } = settlement;
     const { now } = this.#environment;
     const renewedId = action === 'extend' && settlement.renewId ? this.nextLeaseId(slots) : undefined;
+    // A RocketMQ consumer retries a message by renewing its lease, for hours, and then no longer works on it.
+    if (renewedId !== undefined) this.#suspects &&= this.#suspects.filter((slot) => !slots.includes(slot));
     const cancelled = slots.find((slot) => slot.reason === 'cancelled');
     for (const slot of slots) {
       slot.leaseId = renewedId ?? slot.leaseId;
@@ -893,9 +899,33 @@ export class Queue {
   }
 
   /** Whether a failure of the present delivery is final. */
-  isLastDelivery({ entry, deliveries }: Slot): boolean {
+  isLastDelivery({ entry, deliveries }: Pick<Slot, 'entry' | 'deliveries'>): boolean {
     const deliveriesMax = (this.settings.jobs && entry.tag) || this.settings.deliveriesMax;
     return deliveriesMax >= 0 && deliveries >= deliveriesMax;
+  }
+
+  /**
+   * Whether a message has lost leases and has one delivery left. A consumer that crashes loses all its leases, so the cause
+   * may have been another message. A suspect therefore comes alone, and a consumer has only one at a time. A job must have
+   * lost two leases, or one crash would make the long jobs of a worker run one after the other.
+   */
+  isSuspect({ entry, deliveries, stalls }: Slot): boolean {
+    return stalls > (this.settings.jobs ? 1 : 0) && this.isLastDelivery({ entry, deliveries: deliveries + 1 });
+  }
+
+  /** Whether the consumer, or another one on its connection, is working on a suspect. */
+  hasSuspect({ owner, holder }: Consumer): boolean {
+    return this.#leasedSuspects().some((one) => one.owner === owner || (holder !== undefined && one.holder === holder));
+  }
+
+  noteSuspect(slot: Slot): void {
+    this.#suspects = [...this.#leasedSuspects(), slot];
+  }
+
+  #leasedSuspects(): Slot[] {
+    return (
+      this.#suspects?.filter((slot) => slot.state === 'leased' && this.window.get(slot.entry.position) === slot) ?? []
+    );
   }
 
   /** Ends a failed delivery. The message gets another one, unless this was its last. */
@@ -958,12 +988,12 @@ export class Queue {
   #endLease(slot: Slot, why = LEASE_ENDED): void {
     const hasBegun = slot.stallsMax !== NOT_BEGUN;
     if (hasBegun && slot.reason !== 'cancelled') this.#environment.stalled(this, slot);
-    if (slot.reason === 'cancelled' || (hasBegun && slot.stalls >= slot.stallsMax)) {
+    if (hasBegun) slot.stalls++;
+    if (slot.reason === 'cancelled' || (hasBegun && slot.stalls > slot.stallsMax)) {
       this.#noteError(slot, why);
       this.#retry(slot, 0);
       return;
     }
-    if (hasBegun) slot.stalls++;
     slot.deliveries--;
     this.count('retried');
     this.#return(slot, 0);

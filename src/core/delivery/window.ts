@@ -56,7 +56,7 @@ export interface Slot {
   report: Uint8Array | null;
   /** The ordering key, once it is known. */
   key: string | null;
-  /** The leases that have ended during a handler without counting as deliveries. */
+  /** The leases that have ended unsettled, unless no handler had begun. The first `stallsMax` do not count as deliveries. */
   stalls: number;
   /** Of a leased message: how many such leases its worker allows, or {@link NOT_BEGUN}. */
   stallsMax: number;

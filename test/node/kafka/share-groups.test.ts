@@ -95,6 +95,19 @@ test('a share group starts at the end, and can be reset and deleted only when it
   t.deepEqual([await remove(), await remove(), await offsets()], [errors.NONE, errors.GROUP_ID_NOT_FOUND, undefined]);
 });
 
+test('a partition that is added starts at its beginning, and one that the group has not fetched yet does not', async (t) => {
+  await using client = await connect({ server: own.node.native });
+  const wire = await own.wire(t);
+  const topic = await newTopic(wire, 2);
+  const member = new ShareMember(topic);
+  await member.heartbeat(wire);
+  await member.fetch(wire, 0, { maxWaitMs: 0 });
+  await client.admin().alterTopic(topic, { partitions: 3 });
+  await client.producer().sendBatch([1, 2].map((partition) => ({ topic, partition, value: 'a' })));
+  t.deepEqual(await member.fetch(wire, 1, { maxWaitMs: 0, partitions: [1] }), []);
+  t.deepEqual(await member.fetch(wire, 2, { partitions: [2] }), [range(0, 0)]);
+});
+
 test('a member may acknowledge, and close its session, on other connections than it fetches on', async (t) => {
   const { wire, member, fetch } = await join(t, 'connections');
   await alter(wire, resources.GROUP, 'connections', [RESET, operations.SET, 'earliest']);
