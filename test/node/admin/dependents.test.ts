@@ -178,7 +178,8 @@ test('a shorter retention reports the records that it then deletes, and spares t
   t.regex(overflowing.notes.join(), /For group stats: about 6 messages beyond unconsumedBytesMax/);
   await send('plugin.accounts.dlq', 2, old);
   await sleep(5);
-  t.like(await preview('plugin.accounts.dlq', { retentionMs: 1 }), {
+  t.like(await preview('plugin.accounts.dlq', { retentionMs: 1 }), { deleted: 0, effects: [] });
+  t.like(await preview('plugin.accounts.dlq', { retentionMs: 1, keepUnconsumed: false }), {
     effects: [{ kind: 'dead letters', name: 'plugin.accounts', dropped: 2 }],
   });
   await admin.deleteTopic('plugin.accounts.dlq');

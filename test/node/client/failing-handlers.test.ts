@@ -172,7 +172,7 @@ test('a dead letter that was listed is gone once its record is deleted', async (
   await fill('trimmed', 1);
   await (await first(client.queue({ queue: 'trimmed', topics: 'trimmed' }))).reject();
   await until(async () => (await admin.deadLetters.list('trimmed')).length);
-  await admin.alterTopic('trimmed.dlq', { settings: { retentionMs: 1, segmentMs: '1s' } });
+  await admin.alterTopic('trimmed.dlq', { settings: { retentionMs: 1, segmentMs: '1s', keepUnconsumed: false } });
   await until(async () => (await valuesIn(client, 'trimmed.dlq')).length === 0);
   t.deepEqual([await admin.deadLetters.list('trimmed'), await admin.deadLetters.redrive('trimmed')], [[], 0]);
 });

@@ -36,7 +36,7 @@ async function aged(topic: string, settings: Partial<TopicSettings> = {}) {
 }
 
 test('the records vanish at once, and the undo brings them and the inherited setting back', async (t) => {
-  await aged('clicks', { keyIndex: true });
+  await aged('clicks', { keyIndex: true, keepUnconsumed: false });
   await admin.queues.declare('count', { topics: 'clicks' });
   const { id: topic } = (await admin.describeTopic('clicks')).topic;
   const offsets = [{ topic, partition: id<PartitionIndex>(0), offset: id<Offset>(1) }];

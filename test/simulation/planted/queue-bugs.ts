@@ -49,7 +49,7 @@ export const queueBugs: readonly PlantedBug[] = [
   {
     name: 'queues: segment deleted before relocation is logged',
     file: 'actors/queue-coordinator/retention.ts',
-    old: 'this.#engine.whenCommitted(() => respond({ lowest, counted, ...popped }));',
+    old: 'this.#engine.whenCommitted(() => respond(answer));',
     planted:
       'respond({ lowest: 2 * expired.bytes < query.expiredBytes ? Math.max(before, lowest) : lowest, counted });',
     why: 'a crash leaves queues with references to deleted records',
