@@ -20,7 +20,7 @@ import { decideRetentionUndo } from '../../src/core/catalog/retention-undo.ts';
 import { withRetention } from '../../src/core/catalog/shortened-retention.ts';
 import { withTopicDocuments } from '../../src/core/catalog/topic-documents.ts';
 import { decideTopicUndo } from '../../src/core/catalog/topic-undo.ts';
-import { decideUndoStep, markIfNew } from '../../src/core/catalog/undo.ts';
+import { decideUndoStep } from '../../src/core/catalog/undo.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { restoreRefusal } from '../../src/model/backup.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
@@ -146,9 +146,7 @@ function decideUnmarked(
       const decision = decideRestore(catalog, message.step, defaults, now);
       if (!decision.ok) return decision;
       const { records, ...result } = decision.value;
-      // A whole backup says by itself whether its cluster was new.
-      const marked = message.step.action === 'beginTopic' ? markIfNew(catalog, records) : records;
-      return ok({ records: marked, response: () => ({ type: 'restored', request, ...result }) });
+      return ok({ records, response: () => ({ type: 'restored', request, ...result }) });
     }
     default: {
       const restoring = restoreRefusal(catalog.shared.documents);
@@ -167,10 +165,7 @@ function decideUnmarked(
             checkProtectedChange(catalog, message, topic) ??
             checkAppChange(catalog, message, topic));
       if (refusal !== null) return { ok: false, fault: refusal };
-      return ok({
-        records: markIfNew(catalog, change.value.records),
-        response: () => ({ type: 'changed', request, topic }),
-      });
+      return ok({ records: change.value.records, response: () => ({ type: 'changed', request, topic }) });
     }
   }
 }

@@ -14,10 +14,10 @@ import type { TopicSettings } from './topic.ts';
 import type { DefaultsChange } from './topic-defaults.ts';
 
 export const UNDO_DOCUMENTS = 'undo';
-/** Exists in a cluster whose first topic was created by a release that has undo. */
-export const NEW_CLUSTER_MARK = { namespace: 'undo-default', key: 'new-cluster' } as const;
+/** Written by 0.6.0 in a new cluster. Without it, the nodes of that release give up every entry. */
+const NEW_CLUSTER_MARK = { namespace: 'undo-default', key: 'new-cluster' } as const;
 export const UNDO_ENTRIES_MAX = 1_000;
-const NEW_CLUSTER_KEEP_MS = 86_400_000;
+const AUTO_KEEP_MS = 86_400_000;
 
 /** The setting `undo.keepMs`. */
 export type KeepSetting = number | 'auto';
@@ -133,7 +133,8 @@ export function undoKeepMs(
 ): number {
   if (!supports(cluster, 'undo')) return 0;
   if (setting !== 'auto') return setting;
-  return documents.get(NEW_CLUSTER_MARK.namespace, NEW_CLUSTER_MARK.key) === undefined ? 0 : NEW_CLUSTER_KEEP_MS;
+  const isMarked = documents.get(NEW_CLUSTER_MARK.namespace, NEW_CLUSTER_MARK.key) !== undefined;
+  return isMarked || supports(cluster, 'safeDefaults') ? AUTO_KEEP_MS : 0;
 }
 
 /** For how long after its action an entry is kept. */

@@ -200,7 +200,7 @@ export const rules = {
     604_800_000,
   ),
   'undo.keepMs': setting<number | 'auto'>(
-    'How long a deletion, a purge, a reset or a shortened retention can be undone; 0 makes them final. With auto it is a day in a new cluster, and 0 in one that was upgraded from a release without undo.',
+    'How long a deletion, a purge, a reset or a shortened retention can be undone; 0 makes them final. With auto it is a day.',
     { allowed: `auto, or ${KEEP_MS.allowed}`, parse: (given) => (given === 'auto' ? given : KEEP_MS.parse(given)) },
     'auto',
   ),

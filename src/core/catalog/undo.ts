@@ -4,7 +4,6 @@ import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports 
 import { MIB } from '../../model/limits.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import {
-  NEW_CLUSTER_MARK,
   type QueueShare,
   type QueueUndo,
   UNDO_DOCUMENTS,
@@ -135,13 +134,4 @@ function beyondBounds({ shared: { documents } }: Catalog, id: string, chars: num
     size -= charsOf(oldest);
   }
   return given;
-}
-
-/** With its first topic, a cluster is marked as new, which turns undo on by default. */
-export function markIfNew(catalog: Catalog, records: readonly CatalogRecord[]): readonly CatalogRecord[] {
-  const { cluster, documents } = catalog.shared;
-  if (catalog.nextTopic > 1 || !supports(cluster, 'undo') || !records.some(({ type }) => type === 'topic'))
-    return records;
-  const mark = documents.decide(NEW_CLUSTER_MARK.namespace, [{ key: NEW_CLUSTER_MARK.key, json: 'true' }]);
-  return mark.ok ? [mark.value, ...records] : records;
 }

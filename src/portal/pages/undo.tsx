@@ -99,7 +99,7 @@ export function UndoPage() {
         empty={
           keepMs === 0 ? (
             <Empty title="Undo is off" command="callboard config set undo.keepMs 1d">
-              Every action is final. You can turn undo on once all nodes are upgraded.
+              Every action is final. Either undo.keepMs is 0, or a node still runs an earlier release.
             </Empty>
           ) : (
             <Empty title="Nothing that you can undo" />
