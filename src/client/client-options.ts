@@ -9,8 +9,8 @@ import { advice, CALL_NAMES, rulesOf } from './option-check.ts';
 import type { ProducerOptions } from './producer/producer.ts';
 import type { TransactionalProducerOptions } from './producer/transactional-producer.ts';
 import type { HalfMessageProducerOptions } from './queue/half-message-producer.ts';
-import type { QueueOptions, QueueRunOptions } from './queue/queue-consumer.ts';
-import type { RequestOptions } from './queue/request-reply.ts';
+import type { QueueOptions } from './queue/queue-consumer.ts';
+import type { RequestOptions, RespondOptions } from './queue/request-reply.ts';
 
 const BATCHING = {
   interceptors: 1,
@@ -120,8 +120,8 @@ const QUEUE_ADVICE = {
 
 export const QUEUE_OPTIONS = rulesOf<QueueOptions>(QUEUE, { advised: { ...QUEUE_ADVICE, ...OF_RUN } });
 
-export const RESPOND_OPTIONS = rulesOf<QueueOptions & QueueRunOptions>(
-  { ...QUEUE, ...CALL_NAMES, concurrency: 1, stallsMax: 1 },
+export const RESPOND_OPTIONS = rulesOf<RespondOptions>(
+  { ...QUEUE, ...CALL_NAMES, concurrency: 1, stallsMax: 1, replyTopics: 1 },
   { advised: QUEUE_ADVICE },
 );
 

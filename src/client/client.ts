@@ -55,9 +55,15 @@ import { TransactionalProducer, type TransactionalProducerOptions } from './prod
 import { withOwnTimestamp } from './queue/content.ts';
 import { enqueue } from './queue/enqueue.ts';
 import { HalfMessageProducer, type HalfMessageProducerOptions } from './queue/half-message-producer.ts';
-import { QUEUE_RUN_OPTIONS, QueueConsumer, type QueueOptions, type QueueRunOptions } from './queue/queue-consumer.ts';
+import { QUEUE_RUN_OPTIONS, QueueConsumer, type QueueOptions } from './queue/queue-consumer.ts';
 import { isRepeat, REPEAT_ADVICE, type Repeating, type RepeatOptions, repeat } from './queue/repeats.ts';
-import { type RequestOptions, RequestReply, type Responder } from './queue/request-reply.ts';
+import {
+  type RequestOptions,
+  RequestReply,
+  type Responder,
+  type RespondOptions,
+  replyTopicsOf,
+} from './queue/request-reply.ts';
 import { type DueTime, type Scheduled, ScheduleSender } from './queue/schedule-sender.ts';
 import type { ReceivedMessage } from './received-message.ts';
 import { splitTyped, type Typed, type TypedSource, type TypedTopic } from './serializers.ts';
@@ -398,7 +404,7 @@ export class Client {
   }
 
   /** Answers requests as a worker of a queue, until the client closes or the signal is aborted. */
-  async respond(options: QueueOptions & QueueRunOptions, responder: Responder): Promise<void> {
+  async respond(options: RespondOptions, responder: Responder): Promise<void> {
     this.#checkMayConsume();
     this.#check('respond()', options, RESPOND_OPTIONS);
     checkHandler('respond(), after its options,', responder);
@@ -408,11 +414,12 @@ export class Client {
         'respond() arguments',
         () => 'respond() ignores a third argument; put all options into the first',
       );
+    const replyTopics = replyTopicsOf(options);
     const exchange = this.#exchange();
     const { failed } = this.#connection.reporter.sink(`responder ${options.queue}`, options.onError);
     const worker = this.queue(pick(options, QUEUE_OPTIONS));
     await worker
-      .run((request) => exchange.respond(request, responder, failed), pick(options, QUEUE_RUN_OPTIONS))
+      .run((request) => exchange.respond(request, responder, replyTopics, failed), pick(options, QUEUE_RUN_OPTIONS))
       .finally(() => worker.close());
   }
 

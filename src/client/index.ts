@@ -153,7 +153,7 @@ export type {
   RetryFailedOptions,
 } from './queue/queue-messages.ts';
 export type { RepeatAdmin, Repeating, RepeatingMessage, RepeatOptions } from './queue/repeats.ts';
-export type { RequestOptions, Responder } from './queue/request-reply.ts';
+export type { RequestOptions, Responder, RespondOptions } from './queue/request-reply.ts';
 export type { DueTime, Scheduled } from './queue/schedule-sender.ts';
 export type {
   ListScheduledOptions,

@@ -1,7 +1,9 @@
 /** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
 
 import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/actor-requests.ts';
-import { headerBytes, PROPERTY, REPLY_ERROR } from '../../model/properties.ts';
+import { retryTopicOf } from '../../model/named-queue.ts';
+import { DEAD_LETTER, headerBytes, PROPERTY, REPLY_ERROR } from '../../model/properties.ts';
+import { quoteShort } from '../../model/text.ts';
 import { Reader } from '../consumer/reader.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { wasInterrupted } from '../handlers.ts';
@@ -16,18 +18,30 @@ import type { Topics } from '../topics.ts';
 import { abortable, ignore, onAbort, pause } from '../wait.ts';
 import { contentOf, errorText } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
+import type { QueueOptions, QueueRunOptions } from './queue-consumer.ts';
 import type { QueueMessage } from './queue-message.ts';
 
 export interface RequestOptions extends Omit<CallOptions, 'timeoutMs'> {
   /** How long to wait for the reply; default 30 s. */
   readonly timeoutMs?: Duration | undefined;
-  /** The topic for replies; default `<topic>.reply`. Requesters that share it each read all its replies. */
+  /**
+   * The topic for replies; default `<topic>.reply`. Requesters that share it each read all its replies, so give each user
+   * a topic `<topic>.reply.ANYTHING`. For any other name, the responder needs `replyTopics`.
+   */
   readonly replyTo?: string;
   /**
    * Fail with NO_RESPONDERS after about a second, instead of waiting for the timeout, if no queue worker is taking the
    * topic's requests. Needs the `describe` right on the responders' queue.
    */
   readonly requireResponder?: boolean;
+}
+
+export interface RespondOptions extends QueueOptions, QueueRunOptions {
+  /**
+   * The topics that a request may name for its reply, besides `<topic>.reply` and `<topic>.reply.*`. A name that ends
+   * with `*` is a prefix. Every requester can make the responder write to these.
+   */
+  readonly replyTopics?: readonly string[] | undefined;
 }
 
 /** Returns the reply's value. An exception is sent to the requester. */
@@ -47,6 +61,22 @@ function failureOf(reply: ReceivedMessage, message: string): CallboardError {
   const hint = isRefused ? 'The request was refused, and has changed nothing.' : '';
   return Object.assign(new CallboardError('RESPONDER_FAILED', message, { hint }), {
     reply: { isRefused, isRepeated: reply.header(REPLY_REPEATED) !== undefined },
+  });
+}
+
+export function replyTopicsOf({ replyTopics = [] }: RespondOptions): readonly string[] {
+  if (Array.isArray(replyTopics) && replyTopics.every((name) => typeof name === 'string')) return replyTopics;
+  throw new CallboardError('INVALID_OPTION', 'replyTopics must be an array of topic names');
+}
+
+/** A reply is written with the responder's rights, so the requester must not be free to choose its topic. */
+function checkReplyTopic(request: QueueMessage, topic: string, replyTopics: readonly string[]): CallboardError | null {
+  const origin = (request.topic.endsWith(retryTopicOf('')) && request.header(DEAD_LETTER.topic)) || request.topic;
+  const allowed = [`${origin}.reply`, `${origin}.reply.*`, ...replyTopics];
+  if (allowed.some((name) => (name.endsWith('*') ? topic.startsWith(name.slice(0, -1)) : topic === name))) return null;
+  const message = `${PROPERTY.replyTo} must be one of ${allowed.join(', ')}, not ${quoteShort(topic)}`;
+  return new CallboardError('INVALID_REQUEST', message, {
+    hint: "The responder's option replyTopics allows other topics.",
   });
 }
 
@@ -102,9 +132,19 @@ export class RequestReply {
     });
   }
 
-  async respond(request: QueueMessage, responder: Responder, onError: (error: CallboardError) => void): Promise<void> {
+  async respond(
+    request: QueueMessage,
+    responder: Responder,
+    replyTopics: readonly string[],
+    onError: (error: CallboardError) => void,
+  ): Promise<void> {
     const topic = request.header(PROPERTY.replyTo);
     if (!topic) return request.reject(`the request has no ${PROPERTY.replyTo} header`);
+    const refusal = checkReplyTopic(request, topic, replyTopics);
+    if (refusal !== null) {
+      onError(refusal);
+      return request.reject(refusal.message);
+    }
     const headers: Record<string, Payload> = {
       [PROPERTY.correlationId]: headerBytes(request.headers, PROPERTY.correlationId),
     };
