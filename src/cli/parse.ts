@@ -89,3 +89,7 @@ export function parseGrace(text: string): number {
   if (ms === undefined || ms < 0) throw usage(`--grace must be a time such as 30min or 7d, or 0; it is "${text}"`);
   return ms;
 }
+
+/** A list is whole unless the user gives a limit. */
+export const parseLimit = (text: string | undefined, name = 'limit'): number | undefined =>
+  text === undefined ? undefined : parseCount(text, 1, name);

@@ -24,7 +24,7 @@ import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { confirm } from '../confirm.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
-import { parseCount, parseDuration } from '../parse.ts';
+import { parseCount, parseDuration, parseLimit } from '../parse.ts';
 import { parseTime } from '../position.ts';
 import { readLimitedStream } from '../read-limited.ts';
 
@@ -65,10 +65,10 @@ function listCommand(context: CommandContext): Command {
     .option('--overdue', 'actors with an alarm that was due more than ten seconds ago')
     .option('--hot', 'the busiest actors, and those for which many messages wait')
     .option('--failed', 'actors that have given up on a message or an alarm')
-    .option('--limit <count>', 'the most actors to list', '100')
+    .option('--limit <count>', 'the most actors to list')
     .option('--after <key>', 'continue after this key')
     .action(async (plugin: string, { prefix, after, retrying, overdue, hot, failed, limit }, self: Command) => {
-      const query = { prefix, after, retrying, overdue, hot, failed, limit: parseCount(limit, 1, '--limit') };
+      const query = { prefix, after, retrying, overdue, hot, failed, limit: parseLimit(limit, '--limit') };
       const page = await withTimedClient(self, context, (client, limits) =>
         client.actors(plugin).list({ ...query, ...limits }),
       );

@@ -9,7 +9,7 @@ import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
-import { parseCount } from '../parse.ts';
+import { parseCount, parseLimit } from '../parse.ts';
 import { parsePosition } from '../position.ts';
 import { plain } from '../record.ts';
 
@@ -85,8 +85,8 @@ function find(context: CommandContext): Command {
       'callboard archive find orders --key A-17 --from 30d',
     ]),
   );
-  return self.option('--count <n>', 'most messages to show', '100').action(async () => {
-    const count = parseCount(self.opts().count, 1, 'count');
+  return self.option('--count <n>', 'most messages to show').action(async () => {
+    const count = parseLimit(self.opts().count, 'count') ?? Infinity;
     const found = await search(self, context, filterOf(self.opts()), count);
     const rows = found.map(({ partition, offset, timestamp, key, value, consumedBy }) => ({
       partition,

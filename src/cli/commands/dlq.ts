@@ -9,7 +9,7 @@ import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
-import { parseCount } from '../parse.ts';
+import { parseCount, parseLimit } from '../parse.ts';
 import { type AdminWork, adminAction, atLeast, cell, counted } from '../queues/admin-action.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
 
@@ -40,7 +40,7 @@ export function dlqCommand(context: CommandContext): Command {
   const listCommand = onQueue('list', 'List dead letters.', ['work', 'work --search timeout --json'])
     .option(...SEARCH)
     .option(...CAUSE)
-    .option('--limit <number>', 'list at most this many', '100');
+    .option('--limit <number>', 'list at most this many');
   const causesCommand = onQueue('causes', 'Count dead letters by their error.', ['work']);
   const showCommand = onQueue('show', 'Show a dead letter with its history.', ['work 0:12']).argument('<id>');
   const redriveCommand = withSelection(
@@ -65,8 +65,8 @@ export function dlqCommand(context: CommandContext): Command {
 
 const toJson = (letter: DeadLetter): object => ({ ...letter, message: JSON.parse(messageJson(letter.message)) });
 
-function list(name: string, options: SelectOptions & { limit: string }): AdminWork {
-  const limit = parseCount(options.limit, 1, 'limit');
+function list(name: string, options: SelectOptions & { limit?: string }): AdminWork {
+  const limit = parseLimit(options.limit);
   return async (admin, limits) => {
     const letters = await admin.deadLetters.list(name, {
       search: options.search,

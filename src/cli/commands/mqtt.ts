@@ -44,10 +44,11 @@ const run = (context: CommandContext, target: Command, prepare: (...args: string
     print(context, globalsOf(target, context).json, json, () => text);
   });
 
-const withLimit = (target: Command): Command => target.option('--limit <count>', 'show at most this many', '100');
+const withLimit = (target: Command): Command => target.option('--limit <count>', 'show at most this many');
 
 function limitOf(target: Command): number {
-  const { limit } = target.opts<{ limit: string }>();
+  const { limit } = target.opts<{ limit?: string }>();
+  if (limit === undefined) return Infinity;
   if (!/^[1-9]\d{0,6}$/.test(limit)) throw usage(`--limit must be a whole number from 1 to 9999999, got "${limit}"`);
   return Number(limit);
 }

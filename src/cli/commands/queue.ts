@@ -59,10 +59,7 @@ export function queueCommand(context: CommandContext): Command {
       ),
     )
       .option('--topic <name>', 'a topic to consume (repeatable)', collect, [])
-      .option(
-        '--from <position>',
-        'beginning, end, a time or an age (default: beginning, but end with priorities or a length limit)',
-      ),
+      .option('--from <position>', 'beginning, end, a time or an age (default: beginning)'),
     create,
   );
   add(onQueue('describe', "Show a queue's messages, totals and settings."), describe);
@@ -72,7 +69,7 @@ export function queueCommand(context: CommandContext): Command {
       .addOption(new Option('--state <state>', 'the state to list').choices(MESSAGE_STATES).default('waiting'))
       .option(...JOB_NAME)
       .addOption(new Option('--order <order>', 'of finished messages (default: newest)').choices(['newest', 'oldest']))
-      .option('--limit <number>', 'list at most this many, up to 1000', '50')
+      .option('--limit <number>', 'list a page of at most this many, up to 1000')
       .option('--cursor <cursor>', 'continue after the page that printed this cursor'),
     listMessages,
   );

@@ -8,7 +8,7 @@ import { type CommandContext, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
-import { parseCount } from '../parse.ts';
+import { parseLimit } from '../parse.ts';
 import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
 import { type DueOptions, parseDue, withDueOptions } from '../queues/options.ts';
 import { isoTime, showContent } from '../record.ts';
@@ -16,7 +16,7 @@ import { isoTime, showContent } from '../record.ts';
 export function scheduledCommand(context: CommandContext): Command {
   const listCommand = command('list', 'List the messages that are due next.', ['callboard scheduled list orders'])
     .argument('[topic]')
-    .option('--limit <number>', 'list at most this many', '100');
+    .option('--limit <number>', 'list at most this many');
   const cancelCommand = command('cancel', 'Cancel a delayed message.', [
     'callboard scheduled cancel 1-0-1798018229717-5',
   ]);
@@ -39,12 +39,12 @@ const toRow = ({ handle, deliverAt, topic, partition, key, value }: ScheduledMes
   value: cell(value),
 });
 
-function list(topic: string | undefined, options: { limit: string }): AdminWork {
-  const limit = parseCount(options.limit, 1, 'limit');
+function list(topic: string | undefined, options: { limit?: string }): AdminWork {
+  const limit = parseLimit(options.limit);
   return async ({ scheduled }, limits) => {
     const listed = await scheduled.list({ topic, limit, ...limits });
     const total = (await scheduled.count({ topic, ...limits })).reduce((sum, { messages }) => sum + messages, 0);
-    const more = total > limit ? `Showing ${listed.length} of ${total}; raise --limit for more.` : '';
+    const more = total > (limit ?? total) ? `Showing ${listed.length} of ${total}; raise --limit for more.` : '';
     return [listed.map(showContent), table(listed.map(toRow)) || 'No messages are scheduled.', more];
   };
 }

@@ -6,7 +6,7 @@ import { printable } from '../../model/printable.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { OperationWork } from '../operation-action.ts';
 import { table } from '../output.ts';
-import { parseCount } from '../parse.ts';
+import { parseLimit } from '../parse.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
 import { type AdminWork, atLeast, cell, counted } from './admin-action.ts';
 import { parseDelay } from './options.ts';
@@ -28,10 +28,10 @@ export const countMessages =
 
 export function listMessages(
   name: string,
-  options: { state: MessageState; limit: string; cursor?: string; name?: string; order?: ListOrder },
+  options: { state: MessageState; limit?: string; cursor?: string; name?: string; order?: ListOrder },
 ): AdminWork {
   const { state } = options;
-  const limit = parseCount(options.limit, 1, 'limit');
+  const limit = parseLimit(options.limit);
   return async (admin, limits) => {
     const { messages, cursor } = await admin.queues.messages.list(name, {
       state,

@@ -181,13 +181,13 @@ export class Actors<State = unknown> {
   }
 
   /**
-   * Returns one page of actors, sorted by key. The first page reads the whole state topic, and so does each page with a filter.
-   * `timeoutMs` applies to each request.
+   * Returns the actors, sorted by key, or with `limit` one page of them. The first page reads the whole state topic, and so
+   * does each page with a filter. `timeoutMs` applies to each request.
    * @example const { items } = await client.actors('orders').list({ retrying: true, overdue: true });
    */
   async list(options: ActorListOptions = {}): Promise<ActorPage> {
     checkOptions(this.#host.connection.reporter, 'actors.list()', options, LIST_OPTIONS);
-    const { prefix = '', after = '', limit = 100, stopAfterMs } = options;
+    const { prefix = '', after = '', limit = Number.MAX_SAFE_INTEGER, stopAfterMs } = options;
     if (typeof prefix !== 'string' || typeof after !== 'string') throw invalid('prefix and after must be text');
     if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit must be a positive integer, not ${limit}`);
     const query = { prefix, after, limit, matches: matcherOf(options), ...this.#timing(stopAfterMs) };

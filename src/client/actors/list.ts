@@ -38,7 +38,7 @@ export interface ActorListOptions extends ActorFilters, CallOptions {
   readonly prefix?: string | undefined;
   /** The `next` of the previous page. */
   readonly after?: string | undefined;
-  /** The most actors on a page; default 100. */
+  /** The most actors on a page. By default the list is whole. */
   readonly limit?: number | undefined;
   /** After this time, the reading stops, and the page is not `complete`. By default, there is no such limit. */
   readonly stopAfterMs?: number | undefined;

@@ -333,8 +333,9 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   }
 
   /**
-   * Returns a page, and a cursor if there may be more. Finished jobs come latest first, unless `order` is `oldest`.
-   * @example const { jobs, cursor } = await mails.list({ state: 'failed' });
+   * Returns the jobs in one state. With `limit` it returns a page, and a cursor if there may be more. Finished jobs come
+   * latest first, unless `order` is `oldest`.
+   * @example const { jobs, cursor } = await mails.list({ state: 'failed', limit: 50 });
    */
   async list(options: ListMessagesOptions): Promise<{ jobs: JobInfo<Types>[]; cursor?: string }> {
     const { messages, ...rest } = await this.#inQueue(options, () => this.#messages.list(this.name, options));

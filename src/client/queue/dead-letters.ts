@@ -117,12 +117,11 @@ export class DeadLetters {
     this.#topics = topics;
   }
 
-  /** Returns the unresolved dead letters of a queue or group, by default at most 100. */
+  /** Returns the unresolved dead letters of a queue or group: all of them, unless `limit` is given. */
   async list(name: string, options: DeadLetterSelection = {}): Promise<DeadLetter[]> {
     checkOptions(this.#connection.reporter, 'deadLetters.list()', options, LIST_OPTIONS);
     const found: DeadLetter[] = [];
-    for await (const { letters } of this.#pages(name, { ...options, limit: options.limit ?? 100 }))
-      found.push(...letters);
+    for await (const { letters } of this.#pages(name, options)) found.push(...letters);
     return found;
   }
 

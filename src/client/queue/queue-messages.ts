@@ -33,13 +33,13 @@ import { QueueView } from './queue-view.ts';
 
 export interface ListMessagesOptions extends CallOptions {
   readonly state: MessageState;
-  /** Only the jobs of this name. A call looks at up to 6,400 jobs, so a page may be empty and still have a cursor. */
+  /** Only the jobs of this name. A page covers up to 6,400 jobs, so it may be empty and still have a cursor. */
   readonly name?: string | undefined;
   /** For completed, cancelled and failed messages; default `newest`. The others come in the order of their queue. */
   readonly order?: ListOrder | undefined;
   /** From the previous page. */
   readonly cursor?: string | undefined;
-  /** Up to 1,000; default 50. A page of large messages is shorter. */
+  /** Asks for a page of up to this many, at most 1,000. A page of large messages is shorter. By default the list is whole. */
   readonly limit?: number | undefined;
 }
 
@@ -76,7 +76,6 @@ const ORDERS = ['newest', 'oldest'] as const;
 /** How many messages are read at a time for a filter or a change. */
 const SCANNED_PER_READ = 200;
 const CHANGES_AT_ONCE = 100;
-const LIMIT_DEFAULT = 50;
 const PAGE_BYTES = 4 * MIB;
 /** A page may stay short, or even empty, where a filter or a shared dead-letter topic hides many messages. */
 const READS_MAX = 32;
@@ -133,13 +132,29 @@ export class QueueMessages {
   }
 
   /**
-   * Returns a page, and a cursor if there may be more. Each partition's unfinished messages come in the order of their
-   * delivery, and finished ones latest first. Parked messages precede the other failed ones.
+   * Returns the messages in one state. With `limit` it returns a page, and a cursor if there may be more. Each partition's
+   * unfinished messages come in the order of their delivery, and finished ones latest first. Parked messages precede the
+   * other failed ones.
    */
   async list(queue: string, options: ListMessagesOptions): Promise<{ messages: QueueEntry[]; cursor?: string }> {
     checkOptions(this.#connection.reporter, 'list()', options, LIST_OPTIONS);
-    const state = oneOf('state', options?.state, MESSAGE_STATES);
-    const { limit = LIMIT_DEFAULT } = options;
+    if (options?.limit !== undefined) return this.#page(queue, options, options.limit);
+    const messages: QueueEntry[] = [];
+    let cursor = options?.cursor;
+    do {
+      const page = await this.#page(queue, { ...options, cursor }, JOBS_PER_REQUEST_MAX);
+      messages.push(...page.messages);
+      cursor = page.cursor;
+    } while (cursor !== undefined);
+    return { messages };
+  }
+
+  async #page(
+    queue: string,
+    options: ListMessagesOptions,
+    limit: number,
+  ): Promise<{ messages: QueueEntry[]; cursor?: string }> {
+    const state = oneOf('state', options.state, MESSAGE_STATES);
     if (!Number.isInteger(limit) || limit < 1 || limit > JOBS_PER_REQUEST_MAX)
       throw new CallboardError(
         'INVALID_OPTION',

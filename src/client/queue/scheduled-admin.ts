@@ -34,7 +34,7 @@ export interface ScheduledPartition extends TopicPartition {
 export interface ListScheduledOptions extends CallOptions {
   /** By default all topics. */
   readonly topic?: string | undefined;
-  /** Default 100. */
+  /** By default all messages. */
   readonly limit?: number | undefined;
 }
 
@@ -62,7 +62,7 @@ export class ScheduledAdmin {
   /** Returns the messages that are due next, in that order. Without `topic`, those of the topics that the user may read. */
   async list(options: ListScheduledOptions = {}): Promise<ScheduledMessage[]> {
     checkOptions(this.#connection.reporter, 'scheduled.list()', options, callOptions('topic limit'));
-    const limit = Math.ceil(positive('limit', options.limit ?? 100));
+    const limit = options.limit === undefined ? Infinity : Math.ceil(positive('limit', options.limit));
     let found: ScheduledMessage[] = [];
     for (const part of await this.#counts(options, options.topic === undefined)) {
       if (part.deliverAt >= (found[limit - 1]?.deliverAt ?? Infinity)) break;

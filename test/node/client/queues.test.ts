@@ -223,6 +223,47 @@ test('1,000 concurrent requests get their own replies, and errors and timeouts s
   await t.throwsAsync(client.request({ topic: 'double' }, { timeoutMs: 50 }), { code: 'TIMED_OUT' });
 });
 
+test('a responder replies only to the reply topics of the request, and to those that it lists', async (t) => {
+  const stop = new AbortController();
+  const [handled, errors]: [string[], string[]] = [[], []];
+  const onError = ({ message }: Error) => void errors.push(message);
+  const serving = client.respond(
+    { queue: 'fees', topics: ['fees', 'rates'], replyTopics: ['answers', 'inbox.*'], onError, signal: stop.signal },
+    (request) => String(handled.push(request.text())),
+  );
+  const refused = ['charges', 'fees.replying', 'rates.reply', 'answers.other'];
+  for (const value of refused) await client.producer().send({ topic: 'fees', value, headers: { 'reply-to': value } });
+  const allowed = ['fees.reply', 'fees.reply.ann', 'answers', 'inbox.ann'];
+  for (const replyTo of allowed) await client.request({ topic: 'fees', value: replyTo }, { replyTo });
+  await until(async () => (await client.admin().deadLetters.list('fees')).length === refused.length);
+  stop.abort();
+  await serving;
+  t.deepEqual(handled, allowed);
+  t.is(errors.filter((message) => message.startsWith('reply-to must be one of fees.reply')).length, refused.length);
+});
+
+test('a list is whole unless the caller gives a limit', async (t) => {
+  const count = 1_100;
+  await fill('long', numbers(count));
+  const admin = client.admin();
+  const printed = async (line: string) => JSON.parse(await run(`${line} --json`));
+  await admin.queues.declare('long', { topics: 'long' });
+  t.is((await admin.queues.messages.list('long', { state: 'waiting' })).messages.length, count);
+  t.is((await printed('queue messages long')).messages.length, count);
+  t.like(await printed('queue messages long --limit 1'), { messages: { length: 1 } });
+
+  const worker = client.queue({ queue: 'long', topics: 'long' });
+  const running = worker.run((message) => message.reject('no'), { concurrency: 200 });
+  await until(async () => (await admin.deadLetters.list('long')).length === count);
+  await Promise.all([worker.close(), running]);
+  t.is((await printed('dlq list long')).length, count);
+
+  await Promise.all(numbers(120).map((value) => client.schedule({ topic: 'long', value }, { delayMs: '1h' })));
+  const scheduled = await admin.scheduled.list({ topic: 'long' });
+  t.deepEqual([scheduled.length, (await printed('scheduled list long')).length], [120, 120]);
+  await Promise.all(scheduled.map(({ handle }) => admin.scheduled.cancel(handle)));
+});
+
 test('invalid arguments are usage errors', async (t) => {
   const lines = [
     'pub a b --delay soon',
