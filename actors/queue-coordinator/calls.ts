@@ -560,8 +560,18 @@ export class QueueCalls {
       const failure = targets.find((target) => !target.ok)?.fault;
       then(failure ?? (results?.ok ? checkResultsTopic(results.value, topic) : undefined));
     });
-    for (const [index, name] of names.entries())
-      deadLetters.ensureTarget(name, deadLetters.runAsOf(queue), { topic }, (target) => collect(index, target), queue);
+    // The dead-letter topic derives its retention from the settings of the jobs' topic.
+    this.bindings.setUpJobTopic(topic, (failure) => {
+      if (failure !== null) return then(failure);
+      for (const [index, name] of names.entries())
+        deadLetters.ensureTarget(
+          name,
+          deadLetters.runAsOf(queue),
+          { topic },
+          (target) => collect(index, target),
+          queue,
+        );
+    });
   }
 
   #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond, commit, recheck }: Caller): void {

@@ -1,10 +1,15 @@
-/** Binds native indexed queues to topics, and again to a topic that is recreated, from its first record. */
+/**
+ * Binds native indexed queues to topics, and again to a topic that is recreated, from its first record. It also gives the
+ * topics of job queues their settings.
+ */
 
 import { addDeclarer, denyIndirect, onTopic, runAsOf } from '../../src/core/access/indirect.ts';
 import type { Follower, NamedBinding } from '../../src/core/delivery/following.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Timestamp, TopicId } from '../../src/model/ids.ts';
+import { missingJobSettings } from '../../src/model/job-topic.ts';
+import { isReadOnly } from '../../src/model/mirror/link.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Reads, StateWriter } from './roles.ts';
@@ -12,10 +17,13 @@ import type { Router } from './router.ts';
 
 /** The deleted topics that a queue remembers. Beyond this, it forgets those that it bound first. */
 const DELETED_TOPICS_MAX = 100;
+const SET_UP_RETRY_MS = 5_000;
 
 export class NamedBindings {
   readonly #engine: Reads & StateWriter;
   readonly #router: Router;
+  /** The topics of job queues that are being changed, or wait for another attempt. */
+  readonly #settingUp = new Set<TopicId>();
 
   constructor(engine: Reads & StateWriter, router: Router) {
     this.#engine = engine;
@@ -58,6 +66,34 @@ export class NamedBindings {
       });
   }
 
+  /** Calls `then` once the topic has the settings for jobs. A refusal for good is no failure, because the queue works without them. */
+  setUpJobTopic(id: TopicId, then: (failure: Fault | null) => void): void {
+    const { topics } = this.#engine.client;
+    const topic = topics.get(id);
+    const settings = topic && !isReadOnly(topic.mirror) && missingJobSettings(topic);
+    if (!settings) then(null);
+    else
+      topics.alter(topic.name, settings, (altered) =>
+        then(!altered.ok && altered.fault.retryable ? altered.fault : null),
+      );
+  }
+
+  /** Covers a topic that was recreated or had its settings reset, and the queues of earlier releases. */
+  #repairJobTopics(): void {
+    const { client, state } = this.#engine;
+    for (const [follower, bindings] of state.following.bindings) {
+      if (!state.queues.get(follower as number)?.settings.jobs) continue;
+      for (const topic of bindings.keys()) {
+        if (this.#settingUp.has(topic)) continue;
+        this.#settingUp.add(topic);
+        this.setUpJobTopic(topic, (failure) => {
+          if (failure === null) this.#settingUp.delete(topic);
+          else client.after(SET_UP_RETRY_MS, () => this.#settingUp.delete(topic) && this.#repairJobTopics());
+        });
+      }
+    }
+  }
+
   /** Call after the router has forgotten the deleted topics. */
   topicsChanged(): void {
     const { client, state } = this.#engine;
@@ -72,6 +108,7 @@ export class NamedBindings {
           this.#forget(follower, old);
       }
     }
+    this.#repairJobTopics();
   }
 
   /** Names the bindings of earlier releases. The queue's creator stands in for their user. */

@@ -4,7 +4,7 @@ import type { RetentionFacts } from '../../src/core/catalog/shortened-retention.
 import { canKeep } from '../../src/core/catalog/shortened-topics.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
-import { id, type TopicId } from '../../src/model/ids.ts';
+import type { TopicId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { topicProtection } from '../../src/model/protection.ts';
 import { RETENTION_SETTINGS, shortens } from '../../src/model/shortened-retention.ts';
@@ -14,18 +14,16 @@ import { topicLosses } from '../../src/model/topic-losses.ts';
 import { newUndoId, type RetentionUndo } from '../../src/model/undo.ts';
 import { waitsNowFor } from '../delivery/work.ts';
 import type { CatalogCall, CatalogReply } from '../messaging/ask-catalog.ts';
-import { gatherEach } from '../messaging/gather.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
-import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
-import { catalogStep, type Done, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { checkKeyPlacement, type MeasuredLog, measureLogs } from './key-placement.ts';
+import { catalogStep, type Done, type RequestContext, refuse } from './request-context.ts';
 import { keepMsOf } from './undo/kind.ts';
 
 /** `undo` is the id that an operator wants the entry to get. */
 type SettingsCall = Extract<CatalogCall, { readonly type: 'alter' | 'alterDefaults' }> & { readonly undo?: string };
 type Answer = 'changed' | 'defaults';
-type Measured = Extract<PartitionResponse, { readonly type: 'measured' }>;
 
 /** A record that would expire within this time counts as deleted by the change. */
 const SOON_MS = 3_600_000;
@@ -46,6 +44,10 @@ export function* submitSettings<Type extends Answer>(
   if (!supports(context.metadata.cluster, 'protection')) return yield* catalogStep<Type>(context, call);
   const changes = yield* changesOf(context, call);
   if (!changes.ok) return changes;
+  for (const change of changes.value) {
+    const refusal = yield* checkKeyPlacement(context, change, call.type === 'alter' ? call.partitions : undefined);
+    if (refusal !== null) return { ok: false, fault: refusal };
+  }
   const guarded = changes.value.filter(
     ([topic, after]) =>
       topicProtection(context.metadata.documents, topic, '') !== null && topicLosses(topic.settings, after).length > 0,
@@ -140,26 +142,14 @@ function* changesOf(context: RequestContext, call: SettingsCall): Task<Result<To
 function* deletesRecords(context: RequestContext, [topic, after]: TopicChange): Task<boolean> {
   // A mirrored log starts where its source does.
   if (isReadOnly(topic.mirror)) return false;
-  const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  const partitions = yield* wait<(Measured | null)[]>((resume) =>
-    gatherEach(
-      topic.partitions,
-      (log, then) =>
-        void context.actor.ask<PartitionRequest, Measured>(
-          context.topics.addressOf(log),
-          { type: 'measure', offset: id(0) },
-          (response) => then(response.type === 'measured' ? response : null),
-          deadline,
-        ),
-      resume,
-    ),
-  );
+  const partitions = yield* measureLogs(context, topic.partitions);
+  if (!partitions.ok) return true;
   const { retentionMs, retentionBytes } = after;
   const otherLosses = topicLosses({ ...topic.settings, retentionMs, retentionBytes }, after);
   const isCountable = otherLosses.length === 0 && mayExpire(after) && !isTiered(after);
-  const exceedsLimit = ({ timestamp, sizeBytes }: Measured): boolean =>
+  const exceedsLimit = ({ timestamp, sizeBytes }: MeasuredLog): boolean =>
     (retentionMs >= 0 && (timestamp < 0 || context.now() + SOON_MS - timestamp >= retentionMs)) ||
     (retentionBytes >= 0 && sizeBytes >= retentionBytes);
-  const isEmpty = ({ begin, end, sizeBytes }: Measured): boolean => begin >= end && sizeBytes === 0;
-  return partitions.some((one) => one === null || (!isEmpty(one) && (!isCountable || exceedsLimit(one))));
+  const isEmpty = ({ begin, end, sizeBytes }: MeasuredLog): boolean => begin >= end && sizeBytes === 0;
+  return partitions.value.some((one) => !isEmpty(one) && (!isCountable || exceedsLimit(one)));
 }

@@ -82,17 +82,11 @@ export const nativeSettings = (name: string, { jobs, ordered }: Partial<QueueSet
   ...(jobs && (ordered ?? 'none') === 'none' && { priorityMax: PRIORITY_MAX }),
 });
 
-/** Whether a new queue skips the earlier messages of its topics by default. */
-export const startsAtEnd = ({
-  priorityMax = 0,
-  lengthMax = -1,
-  lengthBytesMax = -1,
-  jobs = false,
-}: Partial<QueueSettings>): boolean => !jobs && (priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0);
-
 /** Priorities and length limits need an entry for each waiting message, and limits of the whole queue one coordinator. */
-export const needsIndex = (settings: Partial<QueueSettings>): boolean =>
-  startsAtEnd(settings) || wholeQueueSettingIn(settings) !== undefined;
+export function needsIndex(settings: Partial<QueueSettings>): boolean {
+  const { priorityMax = 0, lengthMax = -1, lengthBytesMax = -1 } = settings;
+  return priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0 || wholeQueueSettingIn(settings) !== undefined;
+}
 
 const DECLARED_DEFAULTS = Object.fromEntries(
   Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in WHOLE_QUEUE_DEFAULTS) && name !== 'protected'),
@@ -101,7 +95,7 @@ const DECLARED_DEFAULTS = Object.fromEntries(
 /** The settings to send to a coordinator, which may run 0.2.0. Of its unknown ones, they name only those that the queue has had. */
 export const declaredSettings = ({ settings }: QueueDefinition) => ({ ...DECLARED_DEFAULTS, ...settings });
 
-/** The start position with which an indexed queue receives all earlier records. */
+/** The beginning as a start that the user has chosen. Clients send `begin` also if the program has not asked for it. */
 export const WHOLE_BACKLOG = { timestamp: 0 as Timestamp } as const;
 
 /** In the handshake: the node honours or refuses the start position of an indexed queue. Earlier releases ignore it. */

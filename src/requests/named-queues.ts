@@ -20,8 +20,8 @@ export interface DefineQueueRequest {
   readonly settings?: Partial<QueueSettings>;
   readonly topics?: readonly TopicId[];
   /**
-   * Where added topics start; by default at the beginning. An indexed queue receives earlier records only for a
-   * timestamp, where 0 means all, because clients send `begin` also if the program has not asked for it.
+   * Where added topics start; by default at the beginning. `begin` is refused where it would run finished jobs again or
+   * break the order of a key. A timestamp, where 0 means all records, is the user's choice and is not.
    */
   readonly from?: OffsetAt;
   readonly share?: Partial<ShareSettings>;

@@ -4,7 +4,7 @@ import { delegate, needsSources } from '../../../src/core/access/queue-definitio
 import { redefine } from '../../../src/core/delivery/definition.ts';
 import { findApp, takenByApp } from '../../../src/model/app.ts';
 import { unreachable } from '../../../src/model/assert.ts';
-import { failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../../src/model/features.ts';
 import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
@@ -12,13 +12,11 @@ import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
 import { keepSettingIn, limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
 import {
-  addsTopic,
   declaredSettings,
   definitionOf,
   NAMED_QUEUES_MAX,
   QUEUE_DOCUMENTS,
   type QueueDefinition,
-  startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../src/model/named-queue.ts';
 import { stateRefusal } from '../../../src/model/ownership.ts';
@@ -26,11 +24,11 @@ import { protectedQueue } from '../../../src/model/protection.ts';
 import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
-import { runTask } from '../../messaging/task.ts';
+import { runTask, type Task } from '../../messaging/task.ts';
 import { limitGroup } from '../group-limits.ts';
 import {
   allowanceOf,
-  askCatalogOrRefuse,
+  catalogStep,
   type Done,
   gatherWhole,
   NO_HOLDS,
@@ -39,7 +37,8 @@ import {
 } from '../request-context.ts';
 import { groupCallWithRocketmq } from '../rocketmq-groups.ts';
 import { keepDefinition } from '../undo/queues.ts';
-import { askQueues, sourcesOf, updateDocument } from './parts.ts';
+import { checkAddedTopics } from './added-topics.ts';
+import { askQueues, listParts, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
 import { shareSession } from './share-session.ts';
 
@@ -61,10 +60,8 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       const { filter } = request.settings ?? {};
       const change = filter ? { ...request, settings: { ...request.settings, filter: unmarkFilter(filter) } } : request;
       const settle = gatherWhole<Topic>(topics.length, done, (found) =>
-        checkStart(context, change, done, () =>
-          markProtection(context, change, done, () =>
-            withSources(context, change, done, (sources) => define(context, change, found, sources, done)),
-          ),
+        runTask(prepare(context, change, found), (sources) =>
+          sources.ok ? define(context, change, found, sources.value, done) : refuse(done, sources.fault),
         ),
       );
       for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
@@ -106,44 +103,34 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
 
 const withoutUser = ({ runAs: _, ...definition }: QueueDefinition): QueueDefinition => definition;
 
-/** Refuses a start position that a coordinator of an earlier release would ignore. Workers of an existing queue may repeat theirs. */
-function checkStart(context: RequestContext, change: DefineQueueRequest, done: Done, then: () => void): void {
-  const { cluster, documents } = context.metadata;
-  const isAtRisk = typeof change.from === 'object' && !supports(cluster, 'indexedStart');
-  const next = isAtRisk ? redefine(definitionOf(documents, change.name), change) : null;
-  if (!next?.ok || next.value.kind !== 'indexed') then();
-  else
-    askQueues(context, [{ call: 'listQueues', name: change.name }], done, ([list]) =>
-      addsTopic(list?.queues ?? [], change.topics) ? refuse(done, notSupported('indexedStart')) : then(),
-    );
-}
-
-/** The first protected queue keeps the nodes of earlier releases out of the cluster. */
-function markProtection(context: RequestContext, change: DefineQueueRequest, done: Done, then: () => void): void {
-  const writes = [markerOf('protection')];
-  if (!change.settings?.protected || change.validateOnly || isInUse(context.metadata.documents, FEATURES.protection))
-    then();
-  else askCatalogOrRefuse(context, { type: 'writeDocuments', namespace: FORMATS_DOCUMENTS, writes }, done, then);
-}
-
 type Sources = readonly (string | undefined)[];
 
-/** Asks the coordinators for the queue's present topics, if the rights for this change depend on them. */
-function withSources(
+/** The steps that precede a change of the definition. Returns the queue's present topics, if the rights depend on them. */
+function* prepare(
   context: RequestContext,
   change: DefineQueueRequest,
-  done: Done,
-  then: (sources: Sources) => void,
-): void {
+  topics: readonly Topic[],
+): Task<Result<Sources>> {
   const { security, metadata } = context;
   const current = definitionOf(metadata.documents, change.name);
   const next = redefine(current, change);
-  const isChecked = security.enabled && current.kind !== 'unused' && next.ok && next.value.settings.deadLetterTopic;
-  if (!isChecked || !needsSources(security, { current, next: next.value, change })) then([]);
-  else
-    askQueues(context, [{ call: 'listQueues', name: change.name }], done, ([list]) =>
-      then(sourcesOf(context, list?.queues ?? []).get(change.name) ?? []),
-    );
+  if (!next.ok) return next;
+  const refusal =
+    (yield* checkAddedTopics(context, change, next.value, topics)) ?? (yield* markProtection(context, change));
+  if (refusal !== null) return { ok: false, fault: refusal };
+  const isChecked = security.enabled && current.kind !== 'unused' && next.value.settings.deadLetterTopic;
+  if (!isChecked || !needsSources(security, { current, next: next.value, change })) return ok([]);
+  const parts = yield* listParts(context, change.name);
+  return parts.ok ? ok(sourcesOf(context, parts.value).get(change.name) ?? []) : parts;
+}
+
+/** The first protected queue keeps the nodes of earlier releases out of the cluster. */
+function* markProtection(context: RequestContext, change: DefineQueueRequest): Task<Fault | null> {
+  if (!change.settings?.protected || change.validateOnly || isInUse(context.metadata.documents, FEATURES.protection))
+    return null;
+  const writes = [markerOf('protection')];
+  const marked = yield* catalogStep(context, { type: 'writeDocuments', namespace: FORMATS_DOCUMENTS, writes });
+  return marked.ok ? null : marked.fault;
 }
 
 function define(
@@ -221,8 +208,7 @@ function define(
     const added = topics.flatMap(({ id, partitions }) =>
       partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
     );
-    const takesAll = (request.from ?? 'begin') === 'begin' && wholeQueueSettingIn(settings) && !startsAtEnd(settings);
-    const from = takesAll ? WHOLE_BACKLOG : request.from;
+    const from = (request.from ?? 'begin') === 'begin' ? WHOLE_BACKLOG : request.from;
     const backlog = typeof from === 'object' &&
       supports(context.metadata.cluster, 'indexedStart') && { since: from.timestamp };
     const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));

@@ -8,6 +8,7 @@ import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
 import type { QueueRequest } from '../../../src/requests/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';
+import { type Task, wait } from '../../messaging/task.ts';
 import { queueCall } from '../queues.ts';
 import {
   allowanceOf,
@@ -41,6 +42,16 @@ export function askQueues<R extends QueueRequest>(
   const settle = gatherWhole(requests.length, done, then);
   for (const [index, request] of requests.entries()) askQueue(context, request, (reply) => settle(index, reply));
 }
+
+/** The parts of one native queue, or of all. */
+export function* listParts(context: RequestContext, name?: string): Task<Result<readonly QueueReport[]>> {
+  const request = { call: 'listQueues', brief: true, ...(name !== undefined && { name }) } as const;
+  const listed = yield* wait<Result<ReplyOf<'listQueues'>>>((resume) => askQueue(context, request, resume));
+  return listed.ok ? ok(listed.value.queues) : listed;
+}
+
+export const consumes = ({ queue, bindings }: QueueReport, topic: TopicId): boolean =>
+  'topic' in queue ? queue.topic === topic : bindings.includes(topic);
 
 /** The topics of each named queue. A deleted topic has no name. */
 export function sourcesOf(

@@ -1,24 +1,22 @@
-/** Creates a job queue and its topic at their first use, and applies the options of `client.jobs()`. */
+/** Declares a job queue at its first use, and applies the options of `client.jobs()`. */
 
 import { inspect } from 'node:util';
-import type { PartitionIndex } from '../../model/ids.ts';
 import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
 import { keepSettingIn } from '../../model/kept-jobs.ts';
-import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
+import type { QueueDefinition } from '../../model/named-queue.ts';
 import type { QueueSettings } from '../../model/queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
-import { checkName, ERASE_WITHIN_MS_MIN, isCompacted, type Topic } from '../../model/topic.ts';
+import { checkName, ERASE_WITHIN_MS_MIN } from '../../model/topic.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
-import { findOffsets } from '../position.ts';
+import { ensureJobTopic } from '../queue/ensure-topic.ts';
 import { requireOwnedJobs } from '../queue/owned-jobs.ts';
 import { differing, reportChanges, withDefaults } from '../queue/settings-change.ts';
 import { queueSettingsOf } from '../settings.ts';
 import type { JobsHost } from './host.ts';
 import type { JobsOptions, KeepJobs } from './types.ts';
 
-const TOPIC_SETTINGS = { keepUnconsumed: true, keyIndex: true } as const;
 const RESULTS_MS_MIN = 1_000;
 /** Retention frees a segment's space once its last result has expired. */
 const SEGMENTS_PER_RETENTION = 7;
@@ -133,14 +131,15 @@ export class Setup {
     );
     const hasOptions = Object.keys(this.#settings).length > 0 || (this.#resultsMs ?? this.#eraseWithinMs) !== undefined;
     if (current === undefined && topic?.settings.keepUnconsumed && !hasOptions) return undefined;
-    if (topic !== undefined && isNew) await this.#checkUnused(topic);
-    if (topic === undefined || isNew)
-      await this.#prepareTopic(admin).catch((error) => {
-        const hint = `Job queue ${name} does not exist yet, or the user has no right on it. Create it as a user who may, or grant the missing right.`;
-        throw isDenied(error) ? new CallboardError(error.code, error.message, { hint }) : error;
-      });
+    const explain = (error: unknown): never => {
+      const { code, message } = toError(error);
+      const hint = `Job queue ${name} does not exist yet, or the user has no right on it. Create it as a user who may, or grant the missing right.`;
+      throw code === 'TOPIC_DENIED' ? new CallboardError(code, message, { hint }) : error;
+    };
+    if (topic === undefined) await ensureJobTopic(connection, topics, name).catch(explain);
     const definition = await admin.queues.declare(name, { topics: name, settings }).catch((error) => {
-      if (isNew || Object.keys(settings).length > 0 || !isDenied(error)) throw error;
+      if (isNew) explain(error);
+      if (Object.keys(settings).length > 0 || !isDenied(error)) throw error;
       return current;
     });
     if (hasOptions && definition !== undefined) reportChanges(connection.reporter, wanted, current, definition);
@@ -149,51 +148,6 @@ export class Setup {
     if (eraseWithinMs !== undefined && (await topics.refresh(name)).settings.eraseWithinMs !== eraseWithinMs)
       await admin.alterTopic(name, { settings: { eraseWithinMs } });
     return definition;
-  }
-
-  /** A new queue starts with all records of its topic, so it would run the jobs of a deleted queue again. */
-  async #checkUnused(topic: Topic): Promise<void> {
-    const { connection, topics } = this.#host;
-    const name = this.#name;
-    const sumOf = async (all: readonly Topic[], at: 'begin' | 'end'): Promise<number> => {
-      const places = all.flatMap(({ id, partitions }) =>
-        partitions.map((_, index) => ({ place: { topic: id, partition: index as PartitionIndex }, at })),
-      );
-      return (await findOffsets(connection, places, {})).reduce((sum: number, offset) => sum + offset, 0);
-    };
-    const outcomes = (await topics.existing([resultsTopicOf(name), deadLetterTopicOf(name)])).filter(
-      ({ createdAt, settings }) => settings.keyIndex && (createdAt >= topic.createdAt || topic.mirror !== undefined),
-    );
-    if (outcomes.length === 0 || (await sumOf(outcomes, 'end')) === 0) return;
-    if ((await sumOf([topic], 'begin')) === (await sumOf([topic], 'end'))) return;
-    // Another client may have created the queue meanwhile.
-    if ((await connection.call({ call: 'queueDefinitions', name })).definitions[0]?.kind !== 'unused') return;
-    throw new CallboardError(
-      'INVALID_SETTING',
-      `topic ${name} has the finished jobs of an earlier queue, which a new one would run again`,
-      {
-        hint: `Delete the topic, or choose a start: "callboard queue create ${name} --topic ${name} --set jobs=true --from end".`,
-      },
-    );
-  }
-
-  /** A client of another protocol may have created it. */
-  async #prepareTopic(admin: Admin): Promise<void> {
-    const name = this.#name;
-    const [known] = await this.#host.topics.existing([name]);
-    const { settings } =
-      known ??
-      (await admin.createTopic(name, {
-        partitions: 1,
-        settings: { ...TOPIC_SETTINGS, cleanup: 'delete' },
-        ifNotExists: true,
-      }));
-    if (isCompacted(settings))
-      throw new CallboardError(
-        'INVALID_SETTING',
-        `topic ${name} is compacted, which would delete jobs; use another name`,
-      );
-    if (!settings.keepUnconsumed || !settings.keyIndex) await admin.alterTopic(name, { settings: TOPIC_SETTINGS });
   }
 
   async #keepResults(admin: Admin, retentionMs: number): Promise<void> {

@@ -1,5 +1,6 @@
-/** Creates the topics that the client itself needs for retries, dead letters and replies. */
+/** Creates the topics that the client itself needs for jobs, retries, dead letters and replies. */
 
+import { JOB_TOPIC_SETTINGS } from '../../model/job-topic.ts';
 import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import { toError } from '../errors.ts';
@@ -12,27 +13,41 @@ const RETRY_MS = 20;
 const ATTEMPTS_MAX = 25;
 
 /** Returns the topic. A missing one gets one partition, also if the node does not create topics automatically. */
-export async function ensureTopic(
+export const ensureTopic = async (
   connection: ReconnectingConnection,
   topics: Topics,
   name: string,
   { settings = {}, ...options }: CallOptions & { readonly settings?: Partial<TopicSettings> } = {},
+): Promise<Topic> =>
+  topics.known(name) ??
+  findOrCreate(
+    connection,
+    topics,
+    name,
+    { cleanup: 'delete', batchBytesMax: SCHEDULED_BATCH_BYTES_MAX, ...settings },
+    options,
+  );
+
+/** A topic that is created with these settings needs no change by the broker, and so no right to change it. */
+export const ensureJobTopic = (
+  connection: ReconnectingConnection,
+  topics: Topics,
+  name: string,
+  options: CallOptions = {},
+): Promise<Topic> => findOrCreate(connection, topics, name, JOB_TOPIC_SETTINGS, options);
+
+async function findOrCreate(
+  connection: ReconnectingConnection,
+  topics: Topics,
+  name: string,
+  settings: Partial<TopicSettings>,
+  options: CallOptions,
 ): Promise<Topic> {
-  const known = topics.known(name) ?? (await topics.existing([name], options))[0];
-  if (known !== undefined) return known;
-  await connection
-    .call(
-      {
-        call: 'createTopic',
-        name,
-        partitions: 1,
-        settings: { cleanup: 'delete', batchBytesMax: SCHEDULED_BATCH_BYTES_MAX, ...settings },
-      },
-      options,
-    )
-    .catch((error) => {
-      if (toError(error).code !== 'TOPIC_EXISTS') throw error;
-    });
+  const [existing] = await topics.existing([name], options);
+  if (existing !== undefined) return existing;
+  await connection.call({ call: 'createTopic', name, partitions: 1, settings }, options).catch((error) => {
+    if (toError(error).code !== 'TOPIC_EXISTS') throw error;
+  });
   return awaitTopic(connection, topics, name, { ...options, create: true });
 }
 

@@ -30,13 +30,14 @@ import {
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
 import { type QueueSettingsChange, queueSettingsOf } from '../settings.ts';
 import type { Topics } from '../topics.ts';
+import { ensureJobTopic } from './ensure-topic.ts';
 import { QueueMessages } from './queue-messages.ts';
 import { reportChanges, withDefaults } from './settings-change.ts';
 
 export interface DeclareQueueOptions {
-  /** Missing topics are created if the node allows it. */
+  /** Missing topics are created if the node allows it. Those of a job queue always are, with one partition. */
   readonly topics: readonly string[] | string;
-  /** Where the queue starts in a topic that is new to it; default `begin`, but `end` with priorities or a length limit. */
+  /** Where the queue starts in a topic that is new to it; default `begin`. */
   readonly from?: TimedPosition;
   /** Changes the queue for all its workers. A setting that is left out stays as it is, and null resets it. */
   readonly settings?: QueueSettingsChange;
@@ -111,8 +112,11 @@ export class QueueAdmin {
     const indexesBacklog =
       options.from && from !== 'end' && (needsIndex(settings) || (await this.#isIndexed(name, options)));
     if (indexesBacklog && from === 'begin') from = WHOLE_BACKLOG;
+    const names = topicNames(options.topics);
+    if (settings.jobs)
+      for (const topic of names) await ensureJobTopic(this.#connection, this.#topics, topic, { timeoutMs, signal });
     const found = await Promise.all(
-      topicNames(options.topics).map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
+      names.map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
     );
     const topics = found.map(({ id }) => id);
     if (indexesBacklog && this.#connection.greeting?.features.includes(INDEXED_START) === false) {

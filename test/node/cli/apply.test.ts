@@ -280,3 +280,27 @@ anyTest('a SCRAM hash is accepted only whole', (t) => {
     t.is(parseScramHash(wrong), null);
   for (let length = 0; length < hash.length; length++) t.is(parseScramHash(hash.slice(0, length)), null);
 });
+
+test('a job queue keeps its setup through pruning, and does not run finished jobs again', async (t) => {
+  const topics = [{ name: 'charges', partitions: 1 }];
+  const queue = { name: 'charges', topics: ['charges'], settings: { jobs: true } };
+  const apply = (queues: object[], flags = '') => target.run(`apply -${flags}`, JSON.stringify({ topics, queues }));
+  t.like(await apply([queue]), { code: 0, err: '' });
+  const client = await connect({ server: target.server, user: 'admin', password: PASSWORD });
+  t.teardown(() => client.close());
+  t.like((await client.admin().describeTopic('charges')).topic.settings, { keepUnconsumed: true, keyIndex: true });
+  const { out: exported } = await target.run('export --json');
+  const others = JSON.parse(exported);
+  const withOwn = (section: 'topics' | 'queues', own: object) =>
+    others[section].map((one: { name: string }) => (one.name === 'charges' ? own : one));
+  const file = JSON.stringify({ topics: withOwn('topics', topics[0] as object), queues: withOwn('queues', queue) });
+  t.like(await target.run('apply - --prune --dry-run', file), { code: 0, out: 'Nothing to change.\n' });
+
+  const jobs = client.jobs('charges');
+  void jobs.work(() => 'done');
+  await (await jobs.add('charge', {})).result();
+  await jobs.close();
+  await client.admin().queues.delete('charges');
+  t.regex((await apply([queue], ' --dry-run')).err, /finished jobs of an earlier queue/);
+  t.like(await apply([{ ...queue, from: 'end' }]), { code: 0, err: '' });
+});

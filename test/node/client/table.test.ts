@@ -84,9 +84,9 @@ test('a table has only committed records', async (t) => {
 
 test('a table follows keys into added partitions', async (t) => {
   const put = await compacted('grown');
-  await put({ changed: 'old', deleted: 'old', kept: 'old' });
   const table = await client.table('grown');
   await admin.alterTopic('grown', { partitions: 2 });
+  await put({ changed: 'old', deleted: 'old', kept: 'old' }, { partition: 0 });
   await put({ changed: 'new', deleted: null }, { partition: 1 });
   for (const one of [table, await client.table('grown')])
     t.deepEqual(await synced(one), { changed: 'new', kept: 'old' });

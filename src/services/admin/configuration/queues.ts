@@ -5,9 +5,9 @@ import { showBackoff } from '../../../model/backoff.ts';
 import { keepSettingIn } from '../../../model/kept-jobs.ts';
 import {
   deadLetterTopicOf,
-  NATIVE_BACKOFF,
+  nativeSettings,
+  needsIndex,
   retryTopicOf,
-  startsAtEnd,
   WHOLE_BACKLOG,
 } from '../../../model/named-queue.ts';
 import { protectedQueue } from '../../../model/protection.ts';
@@ -23,10 +23,9 @@ import { written } from './topics.ts';
 
 type Settings = Partial<QueueSettings>;
 
-const defaultsOf = (name: string): QueueSettings => ({
+const defaultsOf = (name: string, settings: Settings = {}): QueueSettings => ({
   ...QUEUE_DEFAULTS,
-  deadLetterTopic: deadLetterTopicOf(name),
-  backoff: NATIVE_BACKOFF,
+  ...nativeSettings(name, settings),
 });
 
 const shown = (settings: Settings) =>
@@ -96,12 +95,13 @@ export const queues: Section = {
       const missing = topics.find((topic) => !plan.topics.has(topic));
       if (missing !== undefined) fields.topics.refuse(`topic ${missing} is not in the file, and will not exist`);
       const before = existing.get(name);
-      const { protected: _, ...resettable } = defaultsOf(name);
-      const settings = { ...(plan.prunes && before && resettable), ...settingsOf(fields.settings) };
+      const given = settingsOf(fields.settings);
+      const { protected: _, ...resettable } = defaultsOf(name, given);
+      const settings = { ...(plan.prunes && before && resettable), ...given };
       plan.queues.set(name, { ...before?.settings, ...settings });
-      const skipsBacklog = startsAtEnd({ ...before?.settings, ...settings });
-      const start = fields.from.choice(['begin', 'end'], skipsBacklog ? 'end' : 'begin');
-      const from = skipsBacklog && start === 'begin' ? WHOLE_BACKLOG : start;
+      const start = fields.from.choice(['begin', 'end'], 'begin');
+      const isChosen = fields.from.given && needsIndex({ ...before?.settings, ...settings });
+      const from = isChosen && start === 'begin' ? WHOLE_BACKLOG : start;
       const kept =
         before?.topics.filter((topic) => stored.has(topic) && plan.topics.has(topic) && !topics.includes(topic)) ?? [];
       if (plan.prunes && kept.length > 0)
@@ -121,17 +121,24 @@ export const queues: Section = {
         from,
         ...(!before && { create: 'native' as const }),
       } as const;
-      await item.check(() => plan.api.broker.call({ ...request, validateOnly: true }));
-      plan.add(before ? 'change' : 'create', 'queue', name, details, async () => {
-        const found = await Promise.all(added.map((topic) => plan.session.topic(topic)));
-        await plan.session.call({ ...request, topics: found.map(({ id }) => id) });
-      });
+      const idsOf = async (names: readonly string[]) =>
+        (await Promise.all(names.map((topic) => plan.session.topic(topic)))).map(({ id }) => id);
+      await item.check(async () =>
+        plan.api.broker.call({
+          ...request,
+          topics: await idsOf(added.filter((topic) => stored.has(topic))),
+          validateOnly: true,
+        }),
+      );
+      plan.add(before ? 'change' : 'create', 'queue', name, details, async () =>
+        plan.session.call({ ...request, topics: await idsOf(added) }),
+      );
       if (before === undefined) return;
       const lossesWith = (changed: Settings) => queueLosses(before.settings, { ...before.settings, ...changed });
       if (lossesWith(settings).length === 0) return;
       // The unfinished messages say nothing about the finished jobs that a limit removes.
       const held = keepSettingIn(settings) ? null : unfinishedIn(before);
-      plan.destroys(lossOf(lossesWith(settings), held, lossesWith(settingsOf(fields.settings))));
+      plan.destroys(lossOf(lossesWith(settings), held, lossesWith(given)));
     });
     plan.onPrune(async () => {
       // A consumer group's retries wait in a queue of their own.

@@ -4,6 +4,7 @@ import { AUTH_NAMESPACE, documentKeys } from '../../../core/access/policy.ts';
 import { TOPIC_MODES, type TopicMode } from '../../../model/access.ts';
 import { mapSameExchange, mapsExchange } from '../../../model/amqp/mapping.ts';
 import { appNameOf } from '../../../model/app.ts';
+import { JOB_TOPIC_SETTINGS } from '../../../model/job-topic.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { topicDefaultOf } from '../../../model/live-settings.ts';
 import type { SchemaBinding } from '../../../model/metadata/schemas.ts';
@@ -43,6 +44,8 @@ interface Present {
   /** Also those that it has from this node's settings file, which another cluster may lack. */
   readonly exported: Settings;
   readonly mode: TopicMode;
+  /** A job queue consumes it. */
+  readonly hasJobs?: boolean;
 }
 
 async function present({ api: { broker }, session }: Cluster): Promise<Map<string, Present>> {
@@ -69,6 +72,13 @@ async function present({ api: { broker }, session }: Cluster): Promise<Map<strin
       return [topic.name, { topic, own: picked(topic.settings, names), exported, mode }];
     });
   return new Map(sortedBy(all, ([name]) => name));
+}
+
+/** Pruning leaves the settings that the broker has given to these. */
+async function jobTopics({ prunes, queues, session }: Plan): Promise<ReadonlySet<string>> {
+  if (!prunes || ![...queues.values()].some(({ jobs }) => jobs)) return new Set();
+  const all = await (await session.admin()).queues.list();
+  return new Set(all.flatMap(({ settings, topics }) => (settings.jobs ? topics : [])));
 }
 
 function settingsOf(entry: Entry): Settings {
@@ -111,7 +121,7 @@ async function planCreation(item: Entry, plan: Plan, name: string, partitions: n
 async function planChange(
   item: Entry,
   plan: Plan,
-  { topic, own, exported }: Present,
+  { topic, own, exported, hasJobs }: Present,
   count: number | undefined,
   wanted: Settings,
 ) {
@@ -122,7 +132,10 @@ async function planChange(
   // A mapping implies keepUnconsumed, the engine is fixed, and the protection changes only by name.
   const isMapped = wanted.mqttPrefix || wanted.amqpExchange;
   const kept: OwnSettings = ['engine', 'protected', ...(isMapped ? (['keepUnconsumed'] as const) : [])];
-  const isReset = (setting: keyof Settings): boolean => !(setting in wanted) && !kept.includes(setting);
+  const isForJobs = (setting: keyof Settings): boolean =>
+    hasJobs === true && own[setting] === (JOB_TOPIC_SETTINGS as Settings)[setting];
+  const isReset = (setting: keyof Settings): boolean =>
+    !(setting in wanted) && !kept.includes(setting) && !isForJobs(setting);
   const byDefault = plan.prunes && !isManaged ? namesOf(own).filter(isReset) : [];
   const before = { ...exported, engine: topic.settings.engine };
   const details = differences(
@@ -215,6 +228,7 @@ export const topics: Section = {
     const existing = await present(plan);
     const mapped = new Map<string, TopicSettings>();
     const unbound: string[] = [];
+    const ofJobs = await jobTopics(plan);
     const listed = await plan.each(entry, async (item, claim) => {
       const fields = item.fields('name', 'partitions', 'settings', 'mode', 'schema');
       const name = fields.name.text();
@@ -224,7 +238,7 @@ export const topics: Section = {
       const settings = settingsOf(fields.settings);
       const before = existing.get(name);
       const after = await (before
-        ? planChange(item, plan, before, partitions, settings)
+        ? planChange(item, plan, { ...before, hasJobs: ofJobs.has(name) }, partitions, settings)
         : planCreation(item, plan, name, partitions, settings));
       plan.listedTopics.set(name, after);
       checkMappings(fields.settings, name, after.settings, mapped);

@@ -16,9 +16,7 @@ const SETTINGS = Type.Record(Type.String(), Type.Unknown(), {
 const NEW_QUEUE = {
   name: Type.String(),
   topics: Type.Array(Type.String(), { minItems: 1, maxItems: 100 }),
-  from: Type.Optional(
-    oneOf(['begin', 'end'], { description: 'By default begin, but end with priorities or a length limit.' }),
-  ),
+  from: Type.Optional(oneOf(['begin', 'end'], { description: 'By default begin.' })),
   settings: SETTINGS,
 };
 const { partitions: _, ...RESET_QUEUE } = RESET;

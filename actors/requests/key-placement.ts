@@ -1,0 +1,140 @@
+/**
+ * Adding partitions moves keys, so that a key has records in two partitions. Compaction and ordered queues work within one
+ * partition: a deleted key would come back, and a key's messages would overtake each other. This refuses such changes.
+ * Keyed actors and mirrors add their partitions in the catalog, and do not pass here.
+ */
+
+import type { Refused } from '../../runtime/ask.ts';
+import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
+import { id, type PartitionId } from '../../src/model/ids.ts';
+import { isReadOnly } from '../../src/model/mirror/link.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import { STORE_SOURCE } from '../../src/model/plugins.ts';
+import type { QueueReport, QueueSettings } from '../../src/model/queue.ts';
+import { isCompacted, type Topic } from '../../src/model/topic.ts';
+import { gatherEach } from '../messaging/gather.ts';
+import { type Task, wait } from '../messaging/task.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import type { TopicChange } from './dependents/retention-impact.ts';
+import { Survey } from './dependents/survey.ts';
+import { consumes, listParts } from './named-queues/parts.ts';
+import { RESPONSE_MS_MAX, type RequestContext } from './request-context.ts';
+
+export type MeasuredLog = Extract<PartitionResponse, { readonly type: 'measured' }>;
+
+const RETRY_MS = 100;
+
+/** Measures each log from its first record. Fails unless all of them answer. */
+export function* measureLogs(context: RequestContext, logs: readonly PartitionId[]): Task<Result<MeasuredLog[]>> {
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  const measured: MeasuredLog[] = [];
+  const responses = yield* wait<(MeasuredLog | Refused)[]>((resume) =>
+    gatherEach(
+      logs,
+      (log, then) =>
+        void context.actor.ask<PartitionRequest, MeasuredLog>(
+          () => context.topics.addressOf(log),
+          { type: 'measure', offset: id(0) },
+          then,
+          deadline,
+          RETRY_MS,
+        ),
+      resume,
+    ),
+  );
+  for (const response of responses) {
+    if (response.type === 'refused') return { ok: false, fault: response.fault };
+    measured.push(response);
+  }
+  return ok(measured);
+}
+
+/** @param before counts a partition only if its first record is older than this, in Unix ms. */
+export function* hasRecords(context: RequestContext, topic: Topic, before = Infinity): Task<Result<boolean>> {
+  const logs = yield* measureLogs(context, topic.partitions);
+  return logs.ok ? ok(logs.value.some(({ begin, end, timestamp }) => begin < end && timestamp < before)) : logs;
+}
+
+/** Whether the topic still has records from before it last gained partitions. */
+export function* hasMovedKeys(context: RequestContext, topic: Topic): Task<Result<boolean>> {
+  return topic.grownAt === undefined ? ok(false) : yield* hasRecords(context, topic, topic.grownAt);
+}
+
+/** A condition that cannot be determined refuses too, with its own fault. */
+export function refuseIf(condition: Result<boolean>, message: string, hint: string): Fault | null {
+  if (!condition.ok) return condition.fault;
+  return condition.value ? { ...fault('INVALID_SETTING', message), hint } : null;
+}
+
+/** @param count the number of partitions that the change asks for. */
+export function* checkKeyPlacement(
+  context: RequestContext,
+  [topic, after]: TopicChange,
+  count = 0,
+): Task<Fault | null> {
+  if (isReadOnly(topic.mirror)) return null;
+  const grows = count > topic.partitions.length;
+  const becomesCompacted = isCompacted(after) && !isCompacted(topic.settings);
+  // A plugin's store is written by partition, and not by key.
+  const isKeyed = isCompacted(after) && topic.configText?.[STORE_SOURCE] === undefined;
+  return (
+    (grows && isKeyed ? yield* checkCompactedGrowth(context, topic) : null) ??
+    (grows ? yield* checkOrderedQueues(context, topic) : null) ??
+    (becomesCompacted ? yield* checkCompaction(context, topic) : null)
+  );
+}
+
+function* checkCompactedGrowth(context: RequestContext, topic: Topic): Task<Fault | null> {
+  return refuseIf(
+    yield* hasRecords(context, topic),
+    `topic ${topic.name} is compacted and has records, so it cannot gain partitions: keys would move, and deleted ones would come back`,
+    'Create a topic with more partitions, and copy the records to it.',
+  );
+}
+
+function* checkOrderedQueues(context: RequestContext, topic: Topic): Task<Fault | null> {
+  const queue = yield* findQueue(
+    context,
+    topic,
+    ({ ordered = 'none' }) => ordered !== 'none',
+    ({ ready, leased, delayed, parked }) => ready + leased + delayed + parked > 0,
+  );
+  if (!queue.ok) return queue.fault;
+  return refuseIf(
+    ok(queue.value !== undefined),
+    `${queue.value} is ordered and has unfinished messages, so topic ${topic.name} cannot gain partitions: later messages of a key would overtake them`,
+    'Stop the producers, let the queue finish its messages, add the partitions, and start the producers again.',
+  );
+}
+
+function* checkCompaction(context: RequestContext, topic: Topic): Task<Fault | null> {
+  const queue = yield* findQueue(context, topic, ({ jobs }) => jobs === true);
+  if (!queue.ok) return queue.fault;
+  if (queue.value !== undefined)
+    return fault(
+      'INVALID_SETTING',
+      `topic ${topic.name} has the jobs of ${queue.value}, which compaction would delete`,
+    );
+  return refuseIf(
+    yield* hasMovedKeys(context, topic),
+    `topic ${topic.name} has records from before it gained partitions, so it cannot be compacted: deleted keys would come back`,
+    'Wait until retention has deleted those records, or copy the records to a new compacted topic.',
+  );
+}
+
+/** Finds a queue that consumes the topic, and returns it as an error may name it to this user. */
+function* findQueue(
+  context: RequestContext,
+  topic: Topic,
+  hasSettings: (settings: Partial<QueueSettings>) => boolean,
+  hasState: (part: QueueReport) => boolean = () => true,
+): Task<Result<string | undefined>> {
+  const { documents } = context.metadata;
+  const matches = (name: string): boolean => hasSettings(definitionOf(documents, name).settings);
+  if (!documents.list(QUEUE_DOCUMENTS).some(({ key }) => matches(key))) return ok(undefined);
+  const parts = yield* listParts(context);
+  if (!parts.ok) return parts;
+  const name = parts.value.find((part) => consumes(part, topic.id) && matches(part.queue.name) && hasState(part))?.queue
+    .name;
+  return ok(name && (new Survey(context).mayDescribe('group', name) ? `queue ${name}` : "another user's queue"));
+}
