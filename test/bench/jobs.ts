@@ -166,7 +166,7 @@ const backlog = (count: number): Promise<void> =>
       duplicate: async (id) => (await jobs.add('mail', DATA, { id })).duplicate,
       cancel: (id) => jobs.cancel(id),
       list: async () => {
-        ({ cursor } = await jobs.list({ state: 'waiting', cursor }));
+        ({ cursor } = await jobs.list({ state: 'waiting', cursor, limit: 50 }));
         return cursor;
       },
     };

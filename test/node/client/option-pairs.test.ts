@@ -194,14 +194,14 @@ test('every two options of a consumer take effect', (t) =>
     (group, options) => client.consumer({ group, topics: 'stored', ...options }),
   ));
 
-test('a queue with priorities takes the backlog only if it is asked to, and only once', async (t) => {
+test('a queue with priorities takes the backlog unless it starts at the end, and only once', async (t) => {
   const ready = async (name: string, options: object): Promise<number> => {
     await admin.queues.declare(name, { topics: 'stored', ...options });
     return (await admin.queues.describe(name)).ready;
   };
-  t.is(await ready('later', { settings: { priorityMax: 9 } }), 0);
+  t.is(await ready('later', { settings: { priorityMax: 9 }, from: 'end' }), 0);
   await ready('added', { topics: 'other', settings: { priorityMax: 9 } });
-  for (const _ of numbers(2)) t.is(await ready('added', { from: 'begin' }), LAST + 1);
+  for (const _ of numbers(2)) t.is(await ready('added', {}), LAST + 1);
   t.is(await ready('later', { from: 'begin' }), 0);
 });
 

@@ -219,6 +219,10 @@ test('the API changes an actor, and the audit log has the key but not the state'
 test('a list finds failed and overdue actors, and a disabled plugin refuses a change', async (t) => {
   const keys = async (options: ActorListOptions) => (await sums.list(options)).items.map(({ key }) => key);
   t.deepEqual(await keys({ prefix: 'i' }), ['ids']);
+  const many = Array.from({ length: 101 }, (_, index) => `many-${index}`);
+  await Promise.all(many.map((key) => sums.set(key, { state: { sum: 0 } })));
+  t.is((await keys({ prefix: 'many-' })).length, many.length);
+  await Promise.all(many.map((key) => sums.delete(key)));
   t.true(
     (await keys({})).every((key) => /^[\w-]/.test(key)),
     'kept replies are not listed',

@@ -117,3 +117,18 @@ test.serial('a regex subscription follows the rights of each member', async (t) 
   await secure.access.removeRules([rule('bob', 'read topic *')]);
   await settlesAt([], []);
 });
+
+test.serial('a job queue changes the settings of an existing topic only for a user who may', async (t) => {
+  await admin.createTopic('borrowed');
+  const rights = ['all group borrowed', 'read topic borrowed', 'write topic borrowed.results', 'create topic fresh'];
+  const client = await secure.open(
+    await secure.addUser('borrower', ...rights, 'all group fresh', 'read topic fresh', 'write topic fresh.results'),
+  );
+  const declare = (name: string) => client.admin().queues.declare(name, { topics: name, settings: { jobs: true } });
+  await t.throwsAsync(declare('borrowed'), { ...DENIED, message: /alterConfigs/ });
+  t.false((await admin.describeTopic('borrowed')).topic.settings.keyIndex);
+  await declare('fresh');
+  await secure.access.addRules([rule('borrower', 'alterConfigs topic borrowed')]);
+  await declare('borrowed');
+  for (const name of ['fresh', 'borrowed']) t.true((await admin.describeTopic(name)).topic.settings.keyIndex);
+});

@@ -147,15 +147,23 @@ test('after the target has grown, tombstones reach their records and spare a sha
   await node.admin.createTopic('out', { partitions: 2, ...COMPACT });
   await node.admin.createTopic('in', COMPACT);
   const twelve = (prefix: string) => Array.from({ length: 12 }, (_, index) => `${prefix}${index}`);
+  // A compacted topic with moved keys comes from an earlier release or a mirror. Later timestamps let the test make one.
+  const timestamp = Date.now() + 600_000;
   const put = async (ids: Record<string, string>) => {
     for (const [by, prefix] of Object.entries(ids))
       await node.producer.sendBatch(
-        twelve(prefix).map((id, index) => ({ topic: 'in', key: by + index, value: JSON.stringify({ id, by }) })),
+        twelve(prefix).map((id, index) => ({
+          topic: 'in',
+          timestamp,
+          key: by + index,
+          value: JSON.stringify({ id, by }),
+        })),
       );
     await node.caughtUp('c');
   };
   await put({ a: 'shared', c: 'once', d: 'twice' });
-  await node.admin.alterTopic('out', { partitions: 3 });
+  await node.admin.alterTopic('out', { partitions: 3, settings: { cleanup: 'delete' } });
+  await node.admin.alterTopic('out', COMPACT);
   await put({ b: 'shared', d: 'twice' });
   await node.admin.pauseConnector('c');
   await node.admin.resumeConnector('c');
