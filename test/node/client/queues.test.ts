@@ -229,7 +229,7 @@ test('a responder replies only to the reply topics of the request, and to those 
   const onError = ({ message }: Error) => void errors.push(message);
   const serving = client.respond(
     { queue: 'fees', topics: ['fees', 'rates'], replyTopics: ['answers', 'inbox.*'], onError, signal: stop.signal },
-    (request) => String(handled.push(request.text())),
+    (request) => String(handled.push(String(request.value))),
   );
   const refused = ['charges', 'fees.replying', 'rates.reply', 'answers.other'];
   for (const value of refused) await client.producer().send({ topic: 'fees', value, headers: { 'reply-to': value } });
