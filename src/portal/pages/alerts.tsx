@@ -33,6 +33,11 @@ function queuePage(subject: string): string {
 const deadLettersPage = (topic: string): string =>
   topic.endsWith('.dlq') ? path`#/dead-letters/${topic.slice(0, -'.dlq'.length)}` : searchIn('dead-letters')(topic);
 
+function discardingPage(subject: string): string {
+  const name = subject.slice(subject.indexOf('/') + 1);
+  return firstOf(subject) === 'topic' ? path`#/topics/${name}` : queuePage(name);
+}
+
 const appLimitPage = (subject: string): string =>
   path`#/apps/${firstOf(subject)}/${subject.endsWith('Rate') ? 'limits' : 'storage'}`;
 
@@ -42,6 +47,8 @@ const MEASURES: Readonly<Record<Measure, readonly [label: string, page?: (subjec
   lagSeconds: ['Group lag in seconds', groupPage],
   queuePending: ['Pending messages of a queue', queuePage],
   deadLetters: ['Unresolved dead letters of a topic', deadLettersPage],
+  parkedMessages: ['Parked messages of a queue', queuePage],
+  discardedMessages: ['Unfinished messages that a limit has discarded', discardingPage],
   appLimitPercent: ['Use of an app’s limit in percent', appLimitPage],
   appsFull: ['Apps at their storage limit', appLimitPage],
   appRefusalsPerMinute: ['Refusals of an app per minute', (app) => path`#/apps/${app}/refusals`],
