@@ -6,6 +6,7 @@ import { checkDueTime, type Measure, measureRecords } from '../../src/core/deliv
 import { ENTRY_BYTES } from '../../src/core/delivery/schedule/due-index.ts';
 import type { Receipt, Target } from '../../src/core/delivery/schedule/schedule.ts';
 import { seenBytes } from '../../src/core/delivery/schedule/seen-ids.ts';
+import { ENDED_USER } from '../../src/core/delivery/schedule/senders.ts';
 import { storageRefusal } from '../../src/model/app-storage.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
@@ -13,7 +14,6 @@ import { type Fault, failed, fault, ok, type Result } from '../../src/model/faul
 import { supports } from '../../src/model/features.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { definitionOf } from '../../src/model/named-queue.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
@@ -405,13 +405,15 @@ export class SchedulerCalls {
   /** A delayed message is cancelled when it is due, because no account can have the name that it gets here. */
   #endUser(user: string): void {
     const { schedule, services } = this.#tenure;
-    const runAs = { user: `${user}\t(deleted)`, address: '', account: true } as const;
-    for (const { id, waiting, senders, nextId, epoch, sequence } of schedule.targets()) {
+    const runAs = { user: user + ENDED_USER, address: '', account: true } as const;
+    for (const target of schedule.targets()) {
+      const { id, waiting, senders, nextId, epoch, sequence } = target;
       const own = senders.runs.find(({ delegation }) => delegation.runAs.user === user);
       // An assignment would also cover the messages without a user.
       if (own === undefined || senders.count < waiting.count) continue;
       const assigned = { ...own.delegation, runAs };
       services.log.propose({ ...id, type: 'target', nextId, epoch, sequence, assigned, replaced: user });
+      this.#dispatcher.retry(target);
     }
     this.#repeater.removeAllOf(user);
   }
@@ -420,27 +422,29 @@ export class SchedulerCalls {
     const { schedule, services } = this.#tenure;
     if (query.endUser !== undefined) this.#endUser(query.endUser);
     const review = new Review(services.security, query);
-    for (const { id, waiting, senders, nextId, epoch, sequence } of schedule.targets()) {
+    for (const target of schedule.targets()) {
+      const { id, waiting, senders, nextId, epoch, sequence } = target;
       const topic = services.client.topics.get(id.topic);
       if (topic === undefined) continue;
       const rights = [onTopic('write', topic.name)];
-      const { jobs } = definitionOf(services.client.metadata.documents, topic.name).settings;
-      const refused = [...new Set(jobs ? senders.runs.map(({ delegation }) => delegation) : [])]
-        .filter((sender) => denyIndirect(services.security, sender.runAs, sender.rights))
-        .map(({ runAs }) => runAs);
+      const refused = [...new Set(senders.runs.map(({ delegation }) => delegation))].filter(
+        ({ runAs, rights }) => !runAs.user.endsWith(ENDED_USER) && denyIndirect(services.security, runAs, rights),
+      );
       for (const sender of senders.count < waiting.count ? [undefined, ...refused] : refused) {
-        const runAs = review.visit('delayed', topic.name, sender, rights);
-        const replaced = sender && { replaced: sender.user };
-        if (runAs !== undefined)
-          services.log.propose({
-            ...id,
-            type: 'target',
-            nextId,
-            epoch,
-            sequence,
-            assigned: { runAs, rights },
-            ...replaced,
-          });
+        const needed = query.assign === undefined ? (sender?.rights ?? rights) : rights;
+        const runAs = review.visit('delayed', topic.name, sender?.runAs, needed);
+        if (runAs === undefined) continue;
+        const replaced = sender && { replaced: sender.runAs.user };
+        services.log.propose({
+          ...id,
+          type: 'target',
+          nextId,
+          epoch,
+          sequence,
+          assigned: { runAs, rights },
+          ...replaced,
+        });
+        this.#dispatcher.retry(target);
       }
     }
     this.#repeater.review(review);
@@ -451,7 +455,7 @@ export class SchedulerCalls {
     this.#tenure.after(CLEAN_INTERVAL_MS, () => {
       this.#dispatcher.dropDeleted();
       this.#forwarder.wake();
-      this.#halves.expire();
+      this.#halves.reportAbandoned();
       this.#repeater.dropDeleted();
       for (const topic of this.#claims.keys())
         if (this.#tenure.services.client.topics.get(topic) === undefined) this.#claims.delete(topic);

@@ -17,6 +17,6 @@ export const schedulerCounters = [
   {
     name: 'half_messages_abandoned',
     kind: 'counter',
-    help: 'Transactional messages rolled back for lack of a decision.',
+    help: 'Transactional messages that are still undecided after their last check-back, and wait for an operator.',
   },
 ] as const;

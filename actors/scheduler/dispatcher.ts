@@ -2,12 +2,16 @@
  * Appends due messages to their partitions exactly once. A move is committed with its producer sequence before the
  * append, so a new leader resends the same sequence and the partition drops the duplicate. Each partition has one move
  * in flight, and one that is unavailable does not delay the others.
+ *
+ * A due message whose sender lacks a right is skipped. It keeps its handle and its place, and nothing is logged for it, so
+ * it is delivered in order once the right is back. A new leader finds such messages by skipping them again.
  */
 
 import type { Timer } from '../../runtime/actor.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { storedEntries, type Target, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
+import { ENDED_USER } from '../../src/core/delivery/schedule/senders.ts';
 import type { Delegation } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
 import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
@@ -17,7 +21,7 @@ import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type ProducerEpoch, type TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { isDeferred } from '../../src/model/mirror/state.ts';
-import { definitionOf } from '../../src/model/named-queue.ts';
+import type { DueKey } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
@@ -36,9 +40,15 @@ const RETRY_MS = 100;
 /** For faults that need an operator, such as a lowered batch size limit. */
 const BLOCKED_RETRY_MS = 5_000;
 
-/** A job whose sender lacks a right is tried again after this long. */
-const POSTPONE_MS = 60_000;
 const WATCH_MS_MAX = 5_000;
+
+/** The senders of a partition's skipped messages, and when their rights were last checked. */
+interface Refused {
+  readonly senders: Set<Delegation>;
+  version: number;
+  /** Monotonic ms. */
+  checkedAt: number;
+}
 
 export class Dispatcher {
   readonly #tenure: Tenure;
@@ -49,6 +59,7 @@ export class Dispatcher {
   readonly #queued = new Set<Target>();
   /** The targets whose topic is missing, but whose messages stay for an undo. */
   readonly #parked = new Set<Target>();
+  readonly #refused = new WeakMap<Target, Refused>();
   /** By message id. */
   readonly #watchers = new Map<Target, Map<number, (offset: number) => void>>();
 
@@ -60,10 +71,11 @@ export class Dispatcher {
   /** Starts the target's next move or sets its timer. Call whenever its earliest due time may have dropped. */
   wake(target: Target): void {
     if (this.#active.has(target) || this.#tenure.schedule.target(target.id) !== target) return;
-    const { delays, dates } = target.waiting;
+    this.#recheck(target);
+    const { delays, dates, count } = target.waiting;
     const { now, dateNow } = this.#tenure;
-    const waitMs = target.moving.length > 0 ? 0 : Math.min(delays.nextDue - now, dates.nextDue - dateNow);
-    if (waitMs > 0) this.#wakeAfter(target, waitMs === Infinity ? null : Math.min(waitMs, SLEEP_MS_MAX));
+    const waitMs = target.moving.length > 0 ? 0 : Math.min(delays.nextUnskipped - now, dates.nextUnskipped - dateNow);
+    if (waitMs > 0) this.#wakeAfter(target, count === 0 ? null : Math.min(waitMs, SLEEP_MS_MAX));
     else if (this.#isDeferred(target)) this.#wakeAfter(target, RETRY_MS);
     else if (this.#active.size >= MOVES_MAX) this.#queued.add(target);
     else {
@@ -72,6 +84,26 @@ export class Dispatcher {
         topic.ok ? this.#start(target, topic.value) : this.#failed(target, topic.fault),
       );
     }
+  }
+
+  /** Tries the skipped messages again. */
+  retry(target: Target): void {
+    this.#refused.delete(target);
+    target.waiting.rewind();
+  }
+
+  /** A ban can end without a new version of the rules, so the senders are also checked periodically. */
+  #recheck(target: Target): void {
+    const refused = this.#refused.get(target);
+    if (refused === undefined) return;
+    const { security, context } = this.#tenure.services;
+    if (refused.version === security.version && context.monotonic() < refused.checkedAt + SLEEP_MS_MAX) return;
+    refused.version = security.version;
+    refused.checkedAt = context.monotonic();
+    const senders = [...refused.senders];
+    const hasCancelled = senders.length > target.waiting.count;
+    if (hasCancelled || senders.some(({ runAs, rights }) => denyIndirect(security, runAs, rights) === null))
+      this.retry(target);
   }
 
   /** A standby is taking over the topic. A client that waits for its message is still a producer, and must show as one. */
@@ -178,7 +210,7 @@ export class Dispatcher {
     assert(target.waiting.count === count - entries.length, 'a moving message must no longer wait');
   }
 
-  /** Cancels the messages whose sender has lost a right, but postpones jobs, which must not vanish. A topic mode makes them all wait instead. */
+  /** Returns the messages to append, and skips those whose sender lacks a right. A topic mode makes them all wait. */
   #authorize(target: Target, topic: Topic, due: readonly DueEntry[]): Result<DueEntry[]> {
     const { log, context, security } = this.#tenure.services;
     const refusals = new Map<Delegation | undefined, Fault | null>();
@@ -188,18 +220,35 @@ export class Dispatcher {
       if (blocked !== null) return { ok: false, fault: blocked };
       refusals.set(delegation, denyIndirect(security, delegation?.runAs, rights));
     }
-    const { jobs } = definitionOf(this.#tenure.services.client.metadata.documents, topic.name).settings;
-    const to = this.#tenure.now + POSTPONE_MS;
+    const refused = this.#refused.get(target);
+    if ([...refusals].some(([sender, refusal]) => sender && refusal === null && refused?.senders.has(sender))) {
+      // The sender's skipped messages come first.
+      this.retry(target);
+      return ok([]);
+    }
     return ok(
       due.filter(({ id, deliverAt }) => {
-        const refusal = refusals.get(target.senders.of(id));
+        const sender = target.senders.of(id) as Delegation;
+        const refusal = refusals.get(sender);
         if (!refusal) return true;
         noteRefusal(context, 'delayed', topic.name, refusal);
-        if (jobs) log.propose({ ...target.id, type: 'rescheduled', id, deliverAt, to });
-        else log.propose({ ...target.id, type: 'cancelled', id, deliverAt });
+        if (sender.runAs.user.endsWith(ENDED_USER)) log.propose({ ...target.id, type: 'cancelled', id, deliverAt });
+        else this.#skip(target, { id, deliverAt }, sender);
         return false;
       }),
     );
+  }
+
+  #skip(target: Target, key: DueKey, sender: Delegation): void {
+    const { security, context } = this.#tenure.services;
+    const refused = this.#refused.get(target) ?? {
+      senders: new Set(),
+      version: security.version,
+      checkedAt: context.monotonic(),
+    };
+    this.#refused.set(target, refused);
+    refused.senders.add(sender);
+    target.waiting.skip(key);
   }
 
   #append(target: Target, { settings }: Topic, partition: PartitionId): void {

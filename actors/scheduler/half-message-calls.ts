@@ -1,4 +1,7 @@
-/** Decides half messages and hands out their check-backs. A commit makes the message due, so it is appended exactly once. */
+/**
+ * Decides half messages and hands out their check-backs. A commit makes the message due, so it is appended exactly once,
+ * and only while its sender has the rights. After its last check-back, a message stays until a producer or an operator decides it.
+ */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
@@ -26,7 +29,6 @@ type Outcome = Result<HalfMessageReply>;
 
 /** Undecided messages per scheduler. Each takes about 400 bytes of memory. */
 const UNDECIDED_MAX = 25_000;
-const ABANDONED_PER_STEP = 1_000;
 const CHECKS_PER_CLAIM_MAX = 64;
 const CLAIM_BYTES_MAX = 256 * KIB;
 
@@ -35,6 +37,7 @@ export class HalfMessageCalls {
   readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
+  readonly #reported = new WeakSet<HalfMessage>();
 
   constructor(tenure: Tenure, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
     this.#tenure = tenure;
@@ -57,7 +60,10 @@ export class HalfMessageCalls {
     const budget = { name: 'undecidedMessages', size: UNDECIDED_MAX, used: schedule.halves.count, room } as const;
     return schedule.halves.count < UNDECIDED_MAX
       ? schedule.halves.byUser.check(delegation && services.security.allowance(delegation.runAs), 1, budget)
-      : fault('SCHEDULER_FULL', `the limit of ${UNDECIDED_MAX} undecided transactional messages is reached`);
+      : fault(
+          'SCHEDULER_FULL',
+          `the limit of ${UNDECIDED_MAX} undecided transactional messages is reached; "callboard scheduled list" shows them as held`,
+        );
   }
 
   /** Starts the check-backs of a held message, unless the request is a retry. */
@@ -88,9 +94,6 @@ export class HalfMessageCalls {
         `producer group ${group} has no undecided message ${message.id} for partition ${message.partition}`,
       );
     if (state.type === 'decided') return ok({ call, committed: state.committed });
-    const sender = commit ? this.#tenure.schedule.target(message)?.senders.of(message.id) : undefined;
-    const denied = sender && denyIndirect(this.#tenure.services.security, sender.runAs, sender.rights);
-    if (denied) return failed('ACCESS_DENIED', `the sender of message ${message.id} is refused: ${denied.message}`);
     this.#decide(state, commit);
     return ok({ call, committed: commit });
   }
@@ -113,19 +116,23 @@ export class HalfMessageCalls {
       );
   }
 
-  /** Rolls back the expired messages of groups that no producer polls. */
-  expire(): void {
+  /** Counts and logs the messages whose last check-back has brought no decision. */
+  reportAbandoned(): void {
+    const { schedule, services } = this.#tenure;
     const now = this.#now;
-    let abandoned = 0;
-    for (const half of this.#tenure.schedule.halves.undecided()) {
-      if (!this.#isExpired(half, now)) continue;
-      this.#abandon(half);
-      if (++abandoned === ABANDONED_PER_STEP) break;
-    }
-    if (abandoned === ABANDONED_PER_STEP) this.#tenure.whenCommitted(() => this.expire());
+    const abandoned = [...schedule.halves.undecided()].filter(
+      (half) => half.checks >= this.#limits.checksMax && half.checkAt <= now && !this.#reported.has(half),
+    );
+    if (abandoned.length === 0) return;
+    for (const half of abandoned) this.#reported.add(half);
+    services.context.count('half_messages_abandoned', abandoned.length);
+    services.context.log.warn(
+      { messages: abandoned.length, group: abandoned[0]?.group },
+      'transactional messages are undecided after their last check-back; see "callboard scheduled list"',
+    );
   }
 
-  /** A check-back that is withheld from its claimant must not count, or the message would be rolled back unasked. */
+  /** A check-back that is withheld from its claimant must not count, or no producer might ever be asked. */
   #mayAnswer({ group, principal }: ClaimChecksRequest): (half: HalfMessage) => boolean {
     const { security } = this.#tenure.services;
     const known = new Map<TopicId, boolean>();
@@ -144,17 +151,11 @@ export class HalfMessageCalls {
     const mayAnswer = this.#mayAnswer(request);
     const now = this.#now;
     const due: HalfMessage[] = [];
-    let expired = 0;
     for (const half of this.#tenure.schedule.halves.undecided(request.group)) {
-      if (this.#isExpired(half, now)) {
-        if (expired++ < ABANDONED_PER_STEP) this.#abandon(half);
-      } else if (half.checkAt <= now && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
+      const isDue = half.checkAt <= now && half.checks < this.#limits.checksMax;
+      if (isDue && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
     }
     return due;
-  }
-
-  #isExpired({ checkAt, checks, preparedAt }: HalfMessage, now: number): boolean {
-    return checkAt <= now && (checks >= this.#limits.checksMax || now - preparedAt > this.#limits.delayMsMax);
   }
 
   #entryOf(half: HalfMessage): DueEntry {
@@ -178,11 +179,6 @@ export class HalfMessageCalls {
     }
     services.context.count('half_messages_checked', checks.length);
     return checks;
-  }
-
-  #abandon(half: HalfMessage): void {
-    this.#tenure.services.context.count('half_messages_abandoned', 1);
-    this.#decide(half, false);
   }
 
   #decide({ topic, partition, id }: HalfId, commit: boolean): void {

@@ -48,7 +48,7 @@ const clientKinds: Record<ClientCode, { readonly retryable: boolean; readonly hi
   },
   ALREADY_DECIDED: {
     retryable: false,
-    hint: 'A check-back, an operator or the check limit decided the message first.',
+    hint: 'A check-back or an operator decided the message first.',
   },
   NO_RESPONDERS: { retryable: true, hint: 'Start a responder for the topic with client.respond().' },
   RESPONDER_FAILED: { retryable: false, hint: 'The handler of the request threw this error.' },

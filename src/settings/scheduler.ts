@@ -24,7 +24,7 @@ export const schedulerRules = {
     30_000,
   ),
   'scheduler.checksMax': setting(
-    'A transactional message is rolled back after this many check-backs without a decision.',
+    'Check-backs for a transactional message. If none brings a decision, the message waits for an operator.',
     integer(1, 10_000),
     15,
   ),

@@ -57,13 +57,13 @@ test.serial('every object names its user once that user has lost its rights', as
   await access.removeRules(RIGHTS);
   const { items } = await access.delegations();
   const expected = ['assigned', 'created'].flatMap((name) => [
-    ...['exchange', 'group', 'mapping', 'queue'].map((type) => `${type} ${name} owner`),
+    ...['delayed', 'exchange', 'group', 'mapping', 'queue'].map((type) => `${type} ${name} owner`),
     `queue ${name}-bound owner`,
   ]);
   t.deepEqual([...new Set(items.map(({ type, name, user }) => `${type} ${name} ${user}`))].sort(), expected.sort());
 });
 
-test.serial("the delayed messages are cancelled without their user's rights", async (t) => {
+test.serial("the delayed messages wait without their user's rights", async (t) => {
   await access.removeRules(RIGHTS);
   const { scheduled } = (await admin.native()).admin();
   for (const topic of ['assigned', 'created']) {
@@ -73,4 +73,5 @@ test.serial("the delayed messages are cancelled without their user's rights", as
       if (deliverAt > Date.now()) await scheduled.reschedule(handle, { delayMs: 0 });
   }
   t.is(await until(() => refused('delayed'), { accept: (count) => count >= 2 }), 2);
+  t.is((await scheduled.list()).length, 2);
 });

@@ -221,11 +221,9 @@ test('a job in a scheduler waits while its sender may not write, until another u
   await sender.close();
   await admin.access().deleteUser('leaver');
   await jobs.retry(id);
-  await until(async () => ((await jobs.get(id))?.dueAt ?? 0) > 0);
   t.like(await jobs.counts(), { delayed: 1, waiting: 0 });
   t.like((await admin.access().delegations()).items, [{ type: 'delayed', name: 'orphaned', user: 'leaver' }]);
   await admin.access().assign('admin', { type: 'delayed', name: 'orphaned' });
-  await jobs.retry(id);
   t.deepEqual(await finish(jobs, [id]), [1]);
 });
 

@@ -166,12 +166,19 @@ class Block {
   }
 }
 
+const FIRST_KEY: DueKey = { deliverAt: 0, id: 0 };
+
+export const isBefore = (one: DueKey, other: DueKey): boolean =>
+  (one.deliverAt - other.deliverAt || one.id - other.id) < 0;
+
 export class DueIndex {
   /** In key order; none is empty. */
   readonly #blocks: Block[] = [];
   #count = 0;
   #payloadBytes = 0;
   #memoryBytes = 0;
+  /** The entries before this key have been skipped, and are not due until {@link rewind}. It is not stored. */
+  #cursor = FIRST_KEY;
 
   get memoryBytes(): number {
     return this.#memoryBytes;
@@ -190,12 +197,29 @@ export class DueIndex {
     return this.#blocks[0]?.at(0).deliverAt ?? Infinity;
   }
 
+  /** Like {@link nextDue}, without the skipped entries. */
+  get nextUnskipped(): number {
+    if (this.#cursor === FIRST_KEY) return this.nextDue;
+    const [entry] = this.from(this.#cursor);
+    return entry?.deliverAt ?? Infinity;
+  }
+
+  /** Skips all entries up to and including this one. */
+  skip({ deliverAt, id }: DueKey): void {
+    this.#cursor = { deliverAt, id: id + 1 };
+  }
+
+  rewind(): void {
+    this.#cursor = FIRST_KEY;
+  }
+
   /** The lowest payload offset in use; Infinity if the index is empty. */
   get lowestOffset(): number {
     return this.#blocks.reduce((lowest, block) => Math.min(lowest, block.lowestOffset), Infinity);
   }
 
   insert(entry: DueEntry): void {
+    if (isBefore(entry, this.#cursor)) this.#cursor = entry;
     const at = this.#blockOf(entry);
     const block = this.#blocks[at] ?? new Block(new Uint8Array(0));
     this.#memoryBytes -= this.#blocks[at]?.memoryBytes ?? 0;
@@ -235,6 +259,7 @@ export class DueIndex {
 
   /** Moves all due times, but none below 0. */
   shift(ms: number): void {
+    this.rewind();
     const overdue = [...this.dueBy(-ms)];
     for (const entry of overdue) this.remove(entry);
     for (const block of this.#blocks) block.shift(ms);
@@ -250,7 +275,7 @@ export class DueIndex {
   }
 
   *dueBy(now: number): Generator<DueEntry> {
-    for (const entry of this.from({ deliverAt: 0, id: 0 })) {
+    for (const entry of this.from(this.#cursor)) {
       if (entry.deliverAt > now) return;
       yield entry;
     }

@@ -16,6 +16,9 @@ export interface SenderRun {
   readonly delegation: Delegation;
 }
 
+/** Ends the recorded name of a deleted app's user, whose messages are cancelled when they are due. No account can have it. */
+export const ENDED_USER = '\t(deleted)';
+
 /** Allows for one finished run beside it. */
 const RUN_BYTES = 140;
 const delegationBytes = (json: string): number => 400 + 4 * json.length;

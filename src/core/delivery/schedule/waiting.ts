@@ -1,6 +1,6 @@
 /** The waiting messages of one partition. Delays and dates have an index each, because a step of the clock moves only delays. */
 import type { DueKey } from '../../../model/schedule.ts';
-import { type DueEntry, DueIndex } from './due-index.ts';
+import { type DueEntry, DueIndex, isBefore } from './due-index.ts';
 
 export class WaitingMessages {
   readonly delays = new DueIndex();
@@ -38,6 +38,17 @@ export class WaitingMessages {
     return this.delays.remove(key) ?? this.dates.remove(key);
   }
 
+  /** Leaves a due message where it is, and lets {@link dueBy} continue behind it. Call it in due order. */
+  skip(key: DueKey): void {
+    (this.delays.has(key) ? this.delays : this.dates).skip(key);
+  }
+
+  /** Makes the skipped messages due again. */
+  rewind(): void {
+    this.delays.rewind();
+    this.dates.rewind();
+  }
+
   from(key: DueKey): Generator<DueEntry> {
     return merge(this.delays.from(key), this.dates.from(key));
   }
@@ -55,8 +66,6 @@ export class WaitingMessages {
     return [this.delays, this.dates].flatMap((index) => (index.count > 0 ? index.withHashes(wanted) : []));
   }
 }
-
-const isBefore = (one: DueKey, other: DueKey): boolean => (one.deliverAt - other.deliverAt || one.id - other.id) < 0;
 
 function* merge(delays: Iterable<DueEntry>, dates: Iterator<DueEntry>): Generator<DueEntry> {
   let date = dates.next();

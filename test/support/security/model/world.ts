@@ -171,11 +171,14 @@ export class World {
     const access = client.access();
     const channel = await this.admin.channel();
     await Promise.all(this.users.map((user) => user.close()));
+    // The end of a ban releases the messages that have waited for it.
+    const { banned } = this.oracle.rights;
+    for (const name of banned) this.oracle.change('banned', name, false);
     await Promise.allSettled([
       ...this.queues.map((queue) => channel.deleteQueue(nameOf(queue))),
       ...[...this.definitions.keys()].map((name) => client.call({ call: 'dropQueue', name })),
       ...this.users.map(({ name }) => this.deleteUser(name, true)),
-      ...[...this.oracle.rights.banned].map((name) => access.unban({ type: 'user', name })),
+      ...[...banned].map((name) => access.unban({ type: 'user', name })),
     ]);
     for (const { name } of await this.existingTopics(client)) await client.call({ call: 'deleteTopic', name });
     await this.admin.close();
