@@ -43,6 +43,12 @@ export function authorizeName(
   });
 }
 
+/** Whether the client may read the name, and only the user who has mapped it to its topic lacks a right. */
+export const awaitsMapping = (security: Security, principal: Principal, name: string, holder: Holder): boolean =>
+  holder.isMapped &&
+  denyMapping(security, security.topic(holder.topicName ?? ''), 'publish', { type: 'mqtt', name }) !== null &&
+  denyIndirect(security, principal, rightsOn('read', name, holder)) === null;
+
 export function authorizePublish(
   security: Security,
   principal: Principal | undefined,

@@ -10,16 +10,18 @@ import { fixedQueuesOf } from './routing.ts';
 import { exchangeOf, routingKeysOf, type Source } from './sources.ts';
 
 const IN_STREAM: Whereabouts = { state: 'unknown', reason: 'the consumers of a stream keep their own positions' };
+const WITHHELD: Whereabouts = { state: 'unknown', reason: 'a right is missing on its route; see "acl delegations"' };
 
 export function* addresseesOf(role: Role, source: Source, message: StoredMessage): Generator<Addressee> {
   const { vhost } = role;
   const { headers, timestamp } = message;
   const fixed = fixedQueuesOf(source, message);
   const reached = new Set(fixed);
+  const withheld = new Set<string>();
   const delaying: string[] = [];
   if (fixed === undefined)
     vhost.route(exchangeOf(source, message), routingKeysOf(source, message), headers, {
-      queue: (name) => reached.add(name),
+      queue: (name, via) => (via.length === 0 ? reached : withheld).add(name),
       delayed: (exchange) => delayOf(headers) > 0 && delaying.push(exchange) > 0,
     });
   for (const { definition, args, handle, isStream, boundAt } of vhost.queuesById.values()) {
@@ -32,6 +34,7 @@ export function* addresseesOf(role: Role, source: Source, message: StoredMessage
     const exchange = args['x-dead-letter-exchange'];
     const target = exchange === undefined ? undefined : role.environment.sources.targetOf(vhost.name, exchange);
     if (isStream) yield { recipient, queue: null, since, otherwise: IN_STREAM };
+    else if (withheld.has(name) && since === null) yield { recipient, queue: handle, since: 0, otherwise: WITHHELD };
     else yield { recipient, queue: handle, since, deadLetterTopic: target?.topicName };
   }
   const until = timestamp + delayOf(headers);

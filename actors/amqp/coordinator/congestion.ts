@@ -21,6 +21,9 @@ const NO_QUEUES: readonly string[] = [];
 export const refusesUnconsumed = ({ keepUnconsumed, unconsumedOverflow }: TopicSettings): boolean =>
   keepUnconsumed === true && unconsumedOverflow !== 'drop-oldest';
 
+/** Stands for the messages that wait at a delayed exchange. No client can declare a queue with such a name. */
+export const delayBacklogOf = (exchange: string): string => `amq.held.${exchange}`;
+
 export class Congestion {
   readonly #environment: Environment;
   readonly #vhost: string;

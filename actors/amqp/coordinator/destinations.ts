@@ -13,20 +13,28 @@ type Clock = { now(): number };
 const ORDINARY_PRIORITY_MAX = 4;
 const FOREVER = Number.POSITIVE_INFINITY;
 
+interface Reach {
+  readonly queues: ReadonlySet<string>;
+  /** The delayed exchanges at which the message stops. */
+  readonly delayedIn: readonly string[];
+  /** A right is missing on the way to some of the queues, so the message must not be put into them directly. */
+  readonly isWithheld: boolean;
+}
+
 /** Routes a message without adding it to any queue. */
 export function destinationsOf(
   vhost: VirtualHost,
   exchange: string,
   routingKey: string,
   headers: readonly RecordHeader[],
-): { readonly queues: ReadonlySet<string>; readonly isDelayed: boolean } {
-  const result = { queues: new Set<string>(), isDelayed: false };
+): Reach {
+  const result = { queues: new Set<string>(), delayedIn: [] as string[], isWithheld: false };
   vhost.route(exchange, [routingKey, ...copyKeysOf(headers)], headers, {
-    queue: (name) => vhost.queues.has(name) && result.queues.add(name),
-    delayed: () => {
-      result.isDelayed ||= delayOf(headers) > 0;
-      return result.isDelayed;
+    queue: (name, via) => {
+      result.isWithheld ||= via.length > 0;
+      if (vhost.queues.has(name)) result.queues.add(name);
     },
+    delayed: (name) => delayOf(headers) > 0 && result.delayedIn.push(name) > 0,
   });
   return result;
 }
@@ -74,5 +82,6 @@ export function queuesByKey(vhost: VirtualHost, name: string, routingKey: string
   exchange.matcher.match([routingKey], [], ({ destinationType }) => {
     isPlain &&= destinationType === 'queue';
   });
-  return isPlain ? destinationsOf(vhost, name, routingKey, []).queues : null;
+  const reach = isPlain ? destinationsOf(vhost, name, routingKey, []) : null;
+  return reach === null || reach.isWithheld ? null : reach.queues;
 }

@@ -32,7 +32,6 @@ import { manage } from './management.ts';
 import { Primary } from './primary.ts';
 import { listTopology, reviewVirtualHost } from './reports.ts';
 import { type Retired, Retirement } from './retirement.ts';
-import { denySource } from './rights.ts';
 import type { Role } from './role.ts';
 import { type Add, type Elsewhere, Routing } from './routing.ts';
 import { Secondary, type SecondaryRecord } from './secondary.ts';
@@ -131,7 +130,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     this.#retirement.schedule();
     this.#environment.sources.loaded();
     for (const primary of this.#primaries) primary.loaded();
-    for (const { vhost } of this.#roles.values()) vhost.resumeReconfiguring();
+    for (const { vhost, withheld } of this.#roles.values()) {
+      withheld.loaded();
+      vhost.resumeReconfiguring();
+    }
     this.#advance();
   }
 
@@ -251,17 +253,11 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   }
 
   route(message: StoredMessage, add: Add): Elsewhere {
-    const { sources, security } = this.#environment;
+    const { sources } = this.#environment;
     const tag = sources.tagOf(message.topic);
     if (tag === undefined) return undefined;
     const source = sources.get(tag);
-    const role = this.#role(source.vhost);
-    const denial = denySource(security, source, 'publish');
-    if (denial !== null) {
-      role.vhost.noteRefusal('mapping', source.topicName, denial);
-      if (role instanceof Primary) role.undelivered(message);
-      return undefined;
-    }
+    if (!this.#routings.has(source.vhost)) this.#role(source.vhost);
     return (this.#routings.get(source.vhost) as Routing).route(message, tag, source, add);
   }
 
@@ -296,6 +292,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
 
   review(review: Review): void {
     for (const { vhost } of this.#primaries) reviewVirtualHost(review, vhost, this.#environment.sources);
+    for (const { held, withheld } of this.#roles.values()) {
+      held?.review(review);
+      withheld.review(review);
+    }
   }
 
   relocating(message: StoredMessage): StoredMessage {
@@ -312,7 +312,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     return [role, handle.remains ? (handle.remains as DeadLetterSource) : role.vhost.deadLetterSourceOf(queue)];
   }
 
-  /** The queue is undefined if it is deleted, and for those of held-messages.ts, which have no dead letters. */
+  /** The queue is undefined if it is deleted, and for the internal ones, which have no dead letters. */
   #ownerOf({ ref, id }: QueueHandle): [Role, AmqpQueue] {
     const role = this.#role((ref as { scope: string }).scope);
     return [role, role.vhost.queuesById.get(id) as AmqpQueue];

@@ -3,13 +3,14 @@
  * that no queue accepts. Routing may only add to queues, so the primary puts them in internal ones, and consumes these.
  */
 import { delegationOf, denyIndirect } from '../../../src/core/access/indirect.ts';
+import type { Review } from '../../../src/core/access/review.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal, Right } from '../../../src/model/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import { assert } from '../../../src/model/assert.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
-import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
+import type { Delivery, IndexedQueueRef, QueueSettings } from '../../../src/model/queue.ts';
 import { reachesLimit, rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { HEADER } from '../../../src/protocols/amqp/properties.ts';
@@ -52,6 +53,8 @@ export class HeldMessages {
   /** By the JSON of their purpose. */
   readonly #queues = new Map<string, QueueHandle>();
   readonly #meanBytes = new WeakMap<QueueHandle, number>();
+  /** The rights of the last message that could not be scheduled. */
+  readonly #refusedRights = new WeakMap<QueueHandle, readonly Right[]>();
 
   constructor(role: Role) {
     this.#role = role;
@@ -109,6 +112,17 @@ export class HeldMessages {
     return handle.value;
   }
 
+  /** Lists the delayed exchanges at which messages wait for a right. */
+  review(review: Review): void {
+    const { vhost, environment } = this.#role;
+    for (const [key, handle] of this.#queues) {
+      const rights = this.#refusedRights.get(handle);
+      const exchange = qualifiedName(vhost.name, (JSON.parse(key) as Purpose)[1]);
+      const runAs = rights && review.visit('exchange', exchange, handle.runAs, rights);
+      if (runAs !== undefined) environment.host.declare(handle.ref as IndexedQueueRef, {}, { runAs });
+    }
+  }
+
   /** Discards the dead letters of a queue that is purged or deleted. */
   drop(source: string): void {
     for (const key of this.#queues.keys()) {
@@ -159,7 +173,8 @@ export class HeldMessages {
   }
 
   /** Gives the scheduler a copy for the delayed exchange. The token keeps a retry from scheduling it twice. */
-  #schedule({ id, runAs }: QueueHandle, exchange: string, message: Delivery, settle: Settle): void {
+  #schedule(handle: QueueHandle, exchange: string, message: Delivery, settle: Settle): void {
+    const { id, runAs } = handle;
     const { vhost, environment } = this.#role;
     const { host, sources, security } = environment;
     const source = sources.get(message.tag);
@@ -170,9 +185,10 @@ export class HeldMessages {
     }
     const rights = [topicRight('read', source), ...publishRights(target, exchange)];
     const denial = denyIndirect(security, runAs, rights) ?? denySource(security, target, 'store');
-    if (denial !== null) noteRefusal(host.context, 'delayed', target.topicName, denial);
     if (denial !== null || !vhost.exchanges.has(exchange)) {
-      settle(true);
+      if (denial !== null) noteRefusal(host.context, 'delayed', target.topicName, denial);
+      this.#refusedRights.set(handle, rights);
+      settle(!vhost.exchanges.has(exchange));
       return;
     }
     const headers = message.headers.filter(({ key }) => key !== HEADER.exchange);
@@ -202,8 +218,8 @@ export class HeldMessages {
     const exchange = origin?.args['x-dead-letter-exchange'] ?? exchangeOf(source, message);
     const routingKey = origin?.args['x-dead-letter-routing-key'] ?? routingKeyOf(source, message);
     const target = sources.targetOf(vhost.name, exchange);
-    const { queues, isDelayed } = destinationsOf(vhost, exchange, routingKey, message.headers);
-    if (origin === undefined || target === undefined || (queues.size === 0 && !isDelayed)) return false;
+    const { queues, delayedIn } = destinationsOf(vhost, exchange, routingKey, message.headers);
+    if (origin === undefined || target === undefined || queues.size + delayedIn.length === 0) return false;
     if (denyDeadLetter(this.#role, vhost.deadLetterSourceOf(origin), message) !== null) return false;
     const headers = message.headers.filter(({ key }) => key !== HEADER.exchange);
     const record = addressedTo(target, exchange, routingKey)(headers, message.value);

@@ -137,6 +137,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     this.#awaitedVersion ??= this.#history.version;
     this.#log(this.#history.joined.size === 0 ? change : { ...change, cut: this.position() });
     if (change.type === 'queueDeleted') this.held.drop(change.name);
+    this.withheld.changed(change);
     if (!isAwaited) return;
     this.#awaitedVersion = this.#history.version;
     this.#uncommitted++;

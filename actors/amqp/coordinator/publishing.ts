@@ -28,6 +28,7 @@ import {
   STATUS,
 } from '../contract.ts';
 import type { Client } from './client.ts';
+import { delayBacklogOf } from './congestion.ts';
 import { destinationsOf, timed } from './destinations.ts';
 import { denySource, publishRights } from './rights.ts';
 import { addressedTo, type Source } from './sources.ts';
@@ -211,9 +212,9 @@ export class Publishing {
 
   #routeOf({ 1: exchange, 2: routingKey, 3: headers }: Publish, source: Source): Route {
     if (source.exchange !== null) return null;
-    const { queues, isDelayed } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
+    const { queues, delayedIn, isWithheld } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
     const route = JSON.stringify([...queues].sort());
-    return isDelayed || route.length > ROUTE_CHARS_MAX ? null : route;
+    return delayedIn.length > 0 || isWithheld || route.length > ROUTE_CHARS_MAX ? null : route;
   }
 
   /** The message's queues without the full ones. Null if it reaches none of those, or if its queues cannot be fixed. */
@@ -222,17 +223,20 @@ export class Publishing {
     source: Source,
     full: readonly string[],
   ): string[] | null {
-    const { queues, isDelayed } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
+    const { queues, delayedIn, isWithheld } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
     const rest = [...queues].filter((name) => !full.includes(name));
-    const canBeFixed = source.exchange === null && JSON.stringify(rest).length <= ROUTE_CHARS_MAX;
-    return rest.length === queues.size || isDelayed || route !== undefined || (rest.length > 0 && !canBeFixed)
+    const canBeFixed = source.exchange === null && !isWithheld && JSON.stringify(rest).length <= ROUTE_CHARS_MAX;
+    return rest.length === queues.size ||
+      delayedIn.length > 0 ||
+      route !== undefined ||
+      (rest.length > 0 && !canBeFixed)
       ? null
       : rest;
   }
 
   #reachesAny({ 1: exchange, 2: routingKey, 3: headers }: Publish, names: readonly string[]): boolean {
-    const { queues } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
-    return names.some((name) => queues.has(name));
+    const { queues, delayedIn } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
+    return names.some((name) => queues.has(name)) || delayedIn.some((name) => names.includes(delayBacklogOf(name)));
   }
 
   /** As in RabbitMQ, a direct reply goes straight to its consumer, which is lost with its queue in any failure. */

@@ -12,6 +12,16 @@ interface Declared<Arguments> {
   readonly args: Arguments;
 }
 
+/** Names a step of a route that needs the rights of a recorded user. It is the JSON of {@link LinkParts}, and is stored. */
+export type Link = string;
+export type LinkParts =
+  | readonly [kind: 'binding', id: string]
+  | readonly [kind: 'alternate', exchange: string, alternate: string]
+  | readonly [kind: 'mapping', topic: string, exchange: string];
+
+export const linkOf = (...parts: LinkParts): Link => JSON.stringify(parts);
+export const isMappingLink = (link: Link): boolean => link.startsWith('["mapping"');
+
 export const rightOn = (action: Action, type: 'queue' | 'exchange', vhost: string, name: string): Right => ({
   action,
   type,

@@ -11,13 +11,14 @@ import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
+import { delayBacklogOf } from './congestion.ts';
 import { enqueueOptionsOf } from './destinations.ts';
-import type { Purpose } from './held-messages.ts';
 import { Primary } from './primary.ts';
+import { denySource, type Link, linkOf } from './rights.ts';
 import type { Role } from './role.ts';
 import { exchangeOf, routingKeysOf, type Source } from './sources.ts';
 import { ExchangeTraffic } from './traffic.ts';
-import { type AmqpQueue, type Destinations, isLocal, type LocalQueue } from './virtual-host.ts';
+import { type AmqpQueue, type Destinations, isLocal, type LocalQueue, NO_LINKS } from './virtual-host.ts';
 
 export type Add = (queue: QueueHandle, options?: EnqueueOptions) => boolean;
 export type Elsewhere = 'accepted' | 'rejected' | undefined;
@@ -40,6 +41,7 @@ export function fixedQueuesOf({ exchange }: Source, { headers }: StoredMessage):
 }
 
 export class Routing implements Destinations {
+  waitsAt: ReadonlySet<Link> | undefined;
   readonly #role: Role;
   /** Only the primary holds messages back. */
   readonly #primary: Primary | null;
@@ -70,13 +72,23 @@ export class Routing implements Destinations {
     this.#stamp++;
     this.#copies = 0;
     this.#elsewhere = undefined;
-    if (fixed === undefined) this.#role.vhost.route(exchange, routingKeysOf(source, message), message.headers, this);
-    else for (const name of fixed) this.queue(name);
+    this.waitsAt = this.#role.withheld.links;
+    if (fixed === undefined)
+      this.#role.vhost.route(exchange, routingKeysOf(source, message), message.headers, this, this.#startOf(source));
+    else for (const name of fixed) this.queue(name, NO_LINKS);
     if (!this.#isRouted && this.#keeper !== undefined) this.#keep(this.#keeper, '');
     if (!this.#isRouted) this.#primary?.undelivered(message);
     if (this.#primary !== null) this.#count(exchange);
     this.#message = null;
     return this.#elsewhere;
+  }
+
+  /** The records of a mapped topic wait while the user who has mapped it may not publish to the exchange. */
+  #startOf(source: Source): readonly Link[] {
+    const isRefused = denySource(this.#role.environment.security, source, 'publish') !== null;
+    if (source.exchange === null || (!isRefused && this.waitsAt === undefined)) return NO_LINKS;
+    const link = linkOf('mapping', source.topicName, source.exchange);
+    return isRefused || this.waitsAt?.has(link) ? [link] : NO_LINKS;
   }
 
   #count(name: string): void {
@@ -97,7 +109,7 @@ export class Routing implements Destinations {
     this.#grown.clear();
   }
 
-  queue(name: string): void {
+  queue(name: string, via: readonly Link[]): void {
     const role = this.#role;
     const message = this.#message as StoredMessage;
     const queue = role.vhost.queues.get(name);
@@ -112,7 +124,9 @@ export class Routing implements Destinations {
     this.#isRouted = true;
     if (!isLocal(queue)) {
       if (this.#elsewhere !== 'rejected') this.#elsewhere = role.routedElsewhere(queue, message);
-    } else if (this.#keeper !== undefined && this.#mustWait(this.#keeper, queue)) this.#keep(this.#keeper, name);
+    } else if (via.length > 0)
+      this.#addWaiting(role.withheld.queueFor(['queue', name, via], queue.handle.runAs), name, queue.isStream);
+    else if (this.#keeper !== undefined && this.#mustWait(this.#keeper, queue)) this.#keep(this.#keeper, name);
     else if (this.#add(queue.handle, enqueueOptionsOf(queue, message, this.#tag, role.environment.host.context))) {
       queue.traffic.published++;
       this.#grown.add(queue);
@@ -120,12 +134,18 @@ export class Routing implements Destinations {
   }
 
   /** Earlier releases did not negate the delay of the messages that they gave to the scheduler. */
-  delayed(exchange: string, runAs: Principal | undefined): boolean {
+  delayed(exchange: string, runAs: Principal | undefined, via: readonly Link[]): boolean {
     const message = this.#message as StoredMessage;
     if (delayOf(message.headers) === 0 || SCHEDULER_PRODUCERS.includes(producerOf(message) ?? -1)) return false;
     this.#isRouted = true;
     this.#elsewhere ??= 'accepted';
-    if (this.#primary !== null) this.#hold(['delay', exchange, runAs?.user ?? ''], runAs);
+    if (this.#primary === null) return true;
+    const { held, withheld } = this.#primary;
+    const handle =
+      via.length === 0
+        ? held.queueFor(['delay', exchange, runAs?.user ?? ''], runAs)
+        : withheld.queueFor(['exchange', exchange, via], runAs);
+    this.#addWaiting(handle, delayBacklogOf(exchange));
     return true;
   }
 
@@ -151,12 +171,13 @@ export class Routing implements Destinations {
 
   #keep(keeper: AmqpQueue, target: string): void {
     const { name } = keeper.definition;
-    this.#role.congestion.grown(this.#hold(['dead', name, target], this.#role.vhost.deadLetterUserOf(keeper)), name);
+    const runAs = this.#role.vhost.deadLetterUserOf(keeper);
+    this.#addWaiting((this.#primary as Primary).held.queueFor(['dead', name, target], runAs), name);
   }
 
-  #hold(purpose: Purpose, runAs: Principal | undefined): QueueHandle {
-    const handle = (this.#primary as Primary).held.queueFor(purpose, runAs);
+  /** @param backlog the queue whose publishers are blocked if too many messages wait. */
+  #addWaiting(handle: QueueHandle, backlog: string, isStream = false): void {
     this.#add(handle, { tag: this.#tag, ttlMs: Number.POSITIVE_INFINITY });
-    return handle;
+    this.#role.congestion.grown(handle, backlog, isStream);
   }
 }

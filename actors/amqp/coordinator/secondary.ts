@@ -28,6 +28,7 @@ export type SecondaryRecord = Change | { readonly type: 'copied'; readonly versi
 const NO_LIMIT = Number.POSITIVE_INFINITY;
 
 export class Secondary extends Role<SecondaryRecord> {
+  readonly held = null;
   #version = 0;
   /** The latest sync, its steps that are still to be applied, and its answer if that is still owed. */
   #sync: SyncCommand | null = null;
@@ -65,6 +66,7 @@ export class Secondary extends Role<SecondaryRecord> {
 
   propose(record: SecondaryRecord): void {
     this.environment.host.propose({ ...record, vhost: this.vhost.name });
+    if (record.type !== 'copied') this.withheld.changed(record);
   }
 
   // ---- following the primary
@@ -289,9 +291,10 @@ export class Secondary extends Role<SecondaryRecord> {
       const queue = this.vhost.queues.get(name);
       if (queue === undefined || !isLocal(queue)) return NO_COUNTS;
       if (action === 'touch') this.vhost.touch(queue);
-      if (action === 'count') return this.vhost.statisticsOf(queue);
-      if (action === 'purge') this.environment.host.keep(queue.handle, undo, false);
-      return action === 'purge' ? { ...countsOf(queue), ready: queue.handle.purge() } : countsOf(queue);
+      if (action === 'count') return { ...this.vhost.statisticsOf(queue), hasWithheld: this.withheld.has(name) };
+      if (action !== 'purge') return countsOf(queue);
+      this.environment.host.keep(queue.handle, undo, false);
+      return { ...countsOf(queue), ready: queue.handle.purge() + this.withheld.drop('queue', name) };
     });
     if (action === 'purge') this.environment.host.whenCommitted(() => respond(ok(counts)));
     else if (action === 'flush') this.whenMoved(() => respond(ok(counts)));

@@ -367,7 +367,8 @@ function deleteQueue(
   const counts = isLocal(queue) ? countsOf(queue) : inspected?.queue === queue ? inspected : undefined;
   if (counts === undefined) return { queue, action: 'count' };
   const hasGrown = counts === inspected && queue.arrivals > inspected.arrivals;
-  if (method.ifEmpty && (counts.ready > 0 || hasGrown || client.primary.held.waiting.has(name)))
+  const hasWithheld = counts === inspected ? inspected.hasWithheld : client.primary.withheld.has(name);
+  if (method.ifEmpty && (counts.ready > 0 || hasGrown || hasWithheld || client.primary.held.waiting.has(name)))
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} not empty`);
   if (method.ifUnused && counts.consumers > 0)
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} in use`);
@@ -392,7 +393,7 @@ function purgeQueue(
   if (messageCount === undefined) return { queue, action: 'purge' };
   client.primary.held.drop(method.queue);
   if (queue.definition.durable) client.audit(method.name, 'queue', method.queue);
-  return { name: 'queue.purge-ok', messageCount };
+  return { name: 'queue.purge-ok', messageCount: messageCount + client.primary.withheld.drop('queue', method.queue) };
 }
 
 function changeBinding(client: Client, method: BindMethod): void {

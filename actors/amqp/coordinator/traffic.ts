@@ -13,6 +13,7 @@ export interface QueueCounts {
   readonly abandoned: boolean;
   /** Only for the action `count`. */
   readonly statistics?: QueueStatistics;
+  readonly hasWithheld?: boolean;
 }
 
 const NONE: Traffic = { published: 0, delivered: 0, acked: 0 };

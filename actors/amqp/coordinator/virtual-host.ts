@@ -3,11 +3,11 @@
  * of its coordinators has all of the definitions, but the messages and consumers of only its own queues.
  */
 import type { Timer } from '../../../runtime/actor.ts';
-import { RepeatedChecks } from '../../../src/core/access/indirect.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import { denyMapping, RepeatedChecks } from '../../../src/core/access/indirect.ts';
+import type { Principal, Security } from '../../../src/model/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import { assert } from '../../../src/model/assert.ts';
-import type { Fault } from '../../../src/model/faults.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { mergeQueueSettings } from '../../../src/model/queue-settings.ts';
@@ -40,12 +40,11 @@ import {
   type StoredPolicy,
   withPolicies,
 } from '../../../src/protocols/amqp/policies.ts';
-import { noteRefusal } from '../../delivery/refusals.ts';
 import type { DeadLetterConditions, ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { ITEMS_PER_STEP, inSteps } from './in-steps.ts';
-import { alternateRights, bindingRights } from './rights.ts';
+import { alternateRights, bindingRights, type Link, type LinkParts, linkOf, rightOn } from './rights.ts';
 import type { Source } from './sources.ts';
 import type { ExchangeTraffic, QueueCounts } from './traffic.ts';
 import { QueueTraffic } from './traffic.ts';
@@ -182,16 +181,27 @@ export interface DeadLetterSource extends DeadLetterConditions {
   readonly terms: { readonly name: string; readonly args: QueueArguments };
 }
 
-/** Where routing takes a message. */
+/** Where routing takes a message. `via` has the links at which it must wait first, and is normally empty. */
 export interface Destinations {
-  /** May be called more than once for a queue. */
-  queue(name: string): void;
+  /** The links at which a message waits even if they are allowed, because earlier messages do. */
+  readonly waitsAt?: ReadonlySet<Link> | undefined;
+  /** May be called more than once for a queue, first for the routes without waiting. */
+  queue(name: string, via: readonly Link[]): void;
   /**
    * Returns true if the message stops at this delayed exchange.
    * @param runAs the user whose binding or alternate exchange has led there.
    */
-  delayed(exchange: string, runAs: Principal | undefined): boolean;
+  delayed(exchange: string, runAs: Principal | undefined, via: readonly Link[]): boolean;
 }
+
+/** A part of a route that begins with a link at which the message must wait. */
+interface Detour extends Pick<Binding, 'destinationType' | 'destination'> {
+  readonly runAs?: Principal | undefined;
+  readonly via: readonly Link[];
+}
+
+export const NO_LINKS: readonly Link[] = [];
+const REMOVED_LINK = fault('ACCESS_DENIED', 'their binding or alternate exchange was removed; declare it again');
 
 export const isLocal = (queue: AmqpQueue): queue is LocalQueue => queue.handle !== null;
 
@@ -237,12 +247,15 @@ export class VirtualHost {
   /** When a path between exchanges last changed. Unix ms. */
   reroutedAt = 0;
   readonly #owner: TopologyOwner;
+  readonly #security: Security;
+  readonly #bindingLinks = new WeakMap<Binding, Link>();
   readonly #bindingChecks: RepeatedChecks<Binding>;
   readonly #alternateChecks: RepeatedChecks<ExchangeDefinition>;
 
   constructor({ host, security }: Environment, name: string, owner: TopologyOwner) {
     this.#host = host;
     this.#owner = owner;
+    this.#security = security;
     this.primary = coordinatorOfScope(name);
     this.#bindingChecks = new RepeatedChecks(security, (binding) => bindingRights(name, binding));
     this.#alternateChecks = new RepeatedChecks(security, (definition) => alternateRights(name, definition));
@@ -262,31 +275,86 @@ export class VirtualHost {
     return exchange;
   }
 
-  /** Each exchange is visited once, which ends cycles. */
-  route(first: string, keys: readonly string[], headers: readonly RecordHeader[], found: Destinations): void {
+  /**
+   * Each exchange is visited once, which ends cycles. The routes on which the message must wait are followed last, so
+   * that they lead only to the queues that it does not reach otherwise.
+   */
+  route(
+    first: string,
+    keys: readonly string[],
+    headers: readonly RecordHeader[],
+    found: Destinations,
+    start = NO_LINKS,
+  ): void {
+    let via = start;
     if (first === '') {
-      for (const key of keys) found.queue(key);
+      for (const key of keys) found.queue(key, via);
       return;
     }
     const reached = new Map<string, Principal | undefined>().set(first, undefined);
+    const detours: Detour[] = [];
+    let visited = 0;
     for (const [name, reachedAs] of reached) {
       const exchange = this.exchanges.get(name);
-      if (exchange === undefined) continue;
-      const { effective: definition, matcher } = exchange;
-      if (definition.type === DELAYED_TYPE && found.delayed(name, reachedAs)) continue;
-      let alternate = definition.args['alternate-exchange'];
-      if (name === '') for (const key of keys) found.queue(key);
-      matcher.match(keys, headers, (binding) => {
-        const { destinationType, destination, runAs } = binding;
-        if (runAs !== undefined && this.#isRefused(destination, this.#bindingChecks.deny(binding, runAs))) return;
-        alternate = undefined;
-        if (destinationType === 'queue') found.queue(destination);
-        else if (!reached.has(destination)) reached.set(destination, runAs);
-      });
-      if (alternate === undefined || reached.has(alternate)) continue;
-      if (!this.#isRefused(alternate, this.#alternateChecks.deny(definition, definition.runAs)))
-        reached.set(alternate, definition.runAs);
+      if (exchange && !(exchange.effective.type === DELAYED_TYPE && found.delayed(name, reachedAs, via))) {
+        const { effective: definition, matcher } = exchange;
+        let alternate = definition.args['alternate-exchange'];
+        if (name === '') for (const key of keys) found.queue(key, via);
+        matcher.match(keys, headers, (binding) => {
+          const { destinationType, destination, runAs } = binding;
+          alternate = undefined;
+          if (this.#denyBinding(binding) !== null || found.waitsAt?.has(this.#linkOf(binding)))
+            detours.push({ ...binding, via: [...via, this.#linkOf(binding)] });
+          else if (destinationType === 'queue') found.queue(destination, via);
+          else if (!reached.has(destination)) reached.set(destination, runAs);
+        });
+        if (alternate !== undefined && !reached.has(alternate)) {
+          const { runAs } = definition;
+          const isRefused = this.#alternateChecks.deny(definition, runAs) !== null;
+          if (isRefused || found.waitsAt?.has(linkOf('alternate', name, alternate))) {
+            const links = [...via, linkOf('alternate', name, alternate)];
+            detours.push({ destinationType: 'exchange', destination: alternate, runAs, via: links });
+          } else reached.set(alternate, runAs);
+        }
+      }
+      for (visited++; visited === reached.size && detours.length > 0; ) {
+        const detour = detours.shift() as Detour;
+        via = detour.via;
+        if (detour.destinationType === 'queue') found.queue(detour.destination, via);
+        else if (!reached.has(detour.destination)) reached.set(detour.destination, detour.runAs);
+      }
     }
+  }
+
+  #denyBinding(binding: Binding): Fault | null {
+    const { runAs } = binding;
+    return runAs === undefined ? null : this.#bindingChecks.deny(binding, runAs);
+  }
+
+  #linkOf(binding: Binding): Link {
+    const link = this.#bindingLinks.get(binding) ?? linkOf('binding', bindingId(binding));
+    this.#bindingLinks.set(binding, link);
+    return link;
+  }
+
+  /** Returns the reason if messages may not pass the link now. */
+  denyLink(link: Link): Fault | null {
+    const [kind, name, target = ''] = JSON.parse(link) as LinkParts;
+    if (kind === 'binding') {
+      const binding = this.bindings.get(name);
+      return binding === undefined ? REMOVED_LINK : this.#denyBinding(binding);
+    }
+    if (kind === 'mapping')
+      return denyMapping(
+        this.#security,
+        this.#security.topic(name),
+        'publish',
+        rightOn('write', 'exchange', this.name, target),
+      );
+    const definition = this.exchanges.get(name)?.effective;
+    return definition?.args['alternate-exchange'] === target
+      ? this.#alternateChecks.deny(definition, definition.runAs)
+      : REMOVED_LINK;
   }
 
   /** The one place where a queue's arguments in effect are decided. */
@@ -338,16 +406,6 @@ export class VirtualHost {
     const active = settings.singleActiveConsumer && [...queue.consumers].find((one: object) => one === consumers[0]);
     const sizes = { readyBytes, unackedBytes: leasedBytes, memoryBytes: queueBytes(queue) + charged + indexBytes };
     return { ...countsOf(queue), statistics: { ...sizes, ...traffic, ...(active && { activeTag: active.tag }) } };
-  }
-
-  #isRefused(destination: string, denial: Fault | null): boolean {
-    if (denial !== null) this.noteRefusal('binding', qualifiedName(this.name, destination), denial);
-    return denial !== null;
-  }
-
-  /** Every coordinator routes each message, so only the primary reports a refusal. */
-  noteRefusal(kind: 'binding' | 'mapping', name: string, denial: Fault): void {
-    if (this.#host.log === this.primary) noteRefusal(this.#host.context, kind, name, denial);
   }
 
   // ---- changes

@@ -1,4 +1,5 @@
 /** Consumes a session's queue on behalf of its connection, and merges in the messages that are in no log. */
+import type { Timer } from '../../../runtime/actor.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
@@ -10,7 +11,7 @@ import { tagHasSeveralIds, tagId, tagPrefix, tagQos, tagRetain } from '../../../
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { authorizeName, holderOf } from '../rights.ts';
+import { authorizeName, awaitsMapping, type Holder, holderOf } from '../rights.ts';
 import type { Environment } from './environment.ts';
 import { type Feed, NO_HEADERS, type Outgoing, type PacketSender } from './packet-sender.ts';
 import type { Sources } from './sources.ts';
@@ -18,6 +19,8 @@ import { type Unsent, VolatileQueue } from './volatile-queue.ts';
 
 /** Leased beyond the client's quota, because the next messages may have QoS 0 and need none. */
 const PREFETCH = 32;
+/** A ban can end without a change of the rules. */
+const WITHHELD_CHECK_MS = 1_000;
 export const NO_PAYLOAD = new Uint8Array(0);
 
 export interface FeedOwner {
@@ -47,6 +50,12 @@ export class SessionFeed implements Feed, Consumer {
   /** The last name that the client was allowed to read within the current step, and the topic that held it. */
   #allowed = '';
   #allowedTopic: TopicId | undefined;
+  /**
+   * The messages of topics whose mapping's user lacks a right, with the name of the first. They stay leased, so that the
+   * session's other messages pass them, and return to their positions when the right is back.
+   */
+  #withheld: Map<TopicId, { readonly name: string; readonly positions: number[] }> | null = null;
+  #withheldTimer: Timer | null = null;
 
   constructor(environment: Environment, sources: Sources, packetSender: PacketSender, session: FeedOwner) {
     this.#environment = environment;
@@ -84,11 +93,18 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   deliver(messages: Delivery[]): void {
-    const { now } = this.#environment;
     if (this.#packetSender.closeIfRevoked()) {
       this.#queue?.unsubscribe(this);
       return;
     }
+    if (this.#withheld !== null && this.#returnWithheld()) {
+      for (const { position, tag } of messages) if (tagQos(tag) > 0) this.#return(position);
+      this.#send(messages.filter(({ tag }) => tagQos(tag) === 0));
+    } else this.#send(messages);
+  }
+
+  #send(messages: readonly Delivery[]): void {
+    const { now } = this.#environment;
     this.#taken += messages.length;
     for (const message of messages) {
       const { tag, key, position } = message;
@@ -105,6 +121,13 @@ export class SessionFeed implements Feed, Consumer {
   bypass(message: PublishedMessage, name: TopicName, tag: number, now: number): boolean {
     const packetSender = this.#packetSender;
     if (!this.#isClear || (tagQos(tag) > 0 && packetSender.quota <= 0)) return false;
+    const { topic, headers } = message;
+    if (
+      tagQos(tag) > 0 &&
+      (this.#withheld?.has(topic) ||
+        (!this.mayRead(name.text, topic, headers) && this.#awaitsMapping(name.text, topic)))
+    )
+      return false;
     this.#offer(message, name, tag, -1, now);
     return true;
   }
@@ -159,19 +182,20 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   recheck(): void {
-    for (const { position } of this.#packetSender.withdraw(this, (message) => this.isDenied(message)))
-      this.#skip(position);
+    for (const { position, topic, source } of this.#packetSender.withdraw(this, (message) => this.isDenied(message)))
+      this.#refuse(position, topic, source);
   }
 
   /** Before a planned move: returns the unsent messages to the queue, and yields those that no queue has. */
   *handOver(): Generator<Unsent> {
     let returned = 0;
+    this.#returnWithheld(true);
     for (const feed of this.#packetSender.feeds)
       for (const message of this.#packetSender.withdraw(feed)) {
         const { position } = message;
         if (position < 0) yield { message, after: returned };
         else if (feed === this) {
-          this.#queue?.settle({ first: position, last: position, action: 'release' }, this.owner);
+          this.#return(position);
           returned++;
         }
       }
@@ -188,6 +212,7 @@ export class SessionFeed implements Feed, Consumer {
     this.#queue?.unsubscribe(this);
     this.#queue?.release(this.owner);
     this.#volatile?.clear();
+    this.#withheldTimer?.cancel();
   }
 
   /** A new message need not wait. */
@@ -208,7 +233,45 @@ export class SessionFeed implements Feed, Consumer {
     return Number.POSITIVE_INFINITY;
   }
 
-  #skip(position: number): void {
+  #return(position: number): void {
+    this.#queue?.settle({ first: position, last: position, action: 'release' }, this.owner);
+  }
+
+  #awaitsMapping(name: string, topic: TopicId): boolean {
+    const [holder] = this.#sources.holdersOf(topic, NO_HEADERS);
+    return awaitsMapping(this.#environment.security, this.#packetSender.principal, name, holder as Holder);
+  }
+
+  /** Returns true if any withheld messages have gone back to the queue. */
+  #returnWithheld(isLeaving = false): boolean {
+    const due = [...(this.#withheld ?? [])].filter(
+      ([topic, { name }]) => isLeaving || !this.#awaitsMapping(name, topic),
+    );
+    for (const [topic, { positions }] of due) {
+      this.#withheld?.delete(topic);
+      for (const position of positions) this.#return(position);
+    }
+    if (this.#withheld?.size === 0) this.#withheld = null;
+    return due.length > 0;
+  }
+
+  #checkWithheldLater(): void {
+    this.#withheldTimer ??= this.#environment.host.after(WITHHELD_CHECK_MS, () => {
+      this.#withheldTimer = null;
+      this.#returnWithheld();
+      if (this.#withheld !== null) this.#checkWithheldLater();
+    });
+  }
+
+  /** Withholds a leased message that waits for the user of its mapping, and skips any other. */
+  #refuse(position: number, name: string | undefined, topic: TopicId | undefined): void {
+    if (position >= 0 && name !== undefined && topic !== undefined && this.#awaitsMapping(name, topic)) {
+      this.#withheld ??= new Map();
+      if (!this.#withheld.has(topic)) this.#withheld.set(topic, { name, positions: [] });
+      this.#withheld.get(topic)?.positions.push(position);
+      this.#checkWithheldLater();
+      return;
+    }
     this.#environment.host.context.count('mqtt_messages_skipped', 1);
     this.#session.skipped();
     this.finished(position);
@@ -222,7 +285,7 @@ export class SessionFeed implements Feed, Consumer {
     now: number,
   ): void {
     if (name === null || !this.mayRead(name.text, topic, headers)) {
-      this.#skip(position);
+      this.#refuse(position, name?.text, topic);
       return;
     }
     const ids = tagHasSeveralIds(tag) ? this.#session.idsOf(name) : tagId(tag) === 0 ? NO_IDS : [tagId(tag)];

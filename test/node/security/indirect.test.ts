@@ -159,7 +159,7 @@ test.serial('a recorded user outlives its password, but not its account', async 
   await access.addUser('sender', { password: PASSWORD });
   await access.addRules([rule('*', 'write topic later')]);
   const sender = await connect({ server: `127.0.0.1:${node.native.port}`, user: 'sender', password: PASSWORD });
-  const records = batch({ values: ['kept', 'cancelled'] });
+  const records = batch({ values: ['kept', 'waiting'] });
   const { handles } = await sender.call({
     call: 'schedule',
     topic: id,
@@ -178,7 +178,12 @@ test.serial('a recorded user outlives its password, but not its account', async 
   await access.deleteUser('sender');
   await hastenSecond?.();
   await until(() => refused('delayed'));
-  t.false(await holds('later', 'cancelled'));
+  t.false(await holds('later', 'waiting'));
+  t.like((await access.delegations({ type: 'delayed' })).items, [
+    { name: 'later', refusal: 'user sender was deleted' },
+  ]);
+  await access.assign('admin', { type: 'delayed', name: 'later' });
+  await until(() => holds('later', 'waiting'));
 });
 
 test.serial('a mapping needs both rights on its names, also when only the virtual host changes', async (t) => {
@@ -232,7 +237,8 @@ test.serial('declaring a binding again takes it over from a user who has lost th
   t.is(await publish(), 0);
   await until(() => refused('binding'));
   await bind(next);
-  t.is(await publish(), 1);
+  await publish();
+  await until(async () => (await root.checkQueue('inbox')).messageCount === 2);
   t.notRegex(JSON.stringify(await admin.http('GET /amqp/bindings')), /next/);
 });
 
@@ -316,61 +322,80 @@ test.serial("modes and deny rules hold for the broker's own topics", async (t) =
   }
 });
 
-test.serial('objects without a user keep working, and an assigned user survives a restart', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'callboard-indirect-'));
-  t.teardown(() => rmSync(folder, { recursive: true }));
-  const passwordFile = join(folder, 'password');
-  writeFileSync(passwordFile, PASSWORD);
-  const stored = { data: join(folder, 'data'), 'topics.engine': 'local' } as const;
-  const open = await startNode({ engine: 'memory', 'topics.partitions': 1, 'log.level': 'error', ...PORTS, ...stored });
-  const anyone = new User(open, 'anyone', 'unchecked');
-  await anyone.http('POST /topics', { name: 'in', settings: { mqttPrefix: 'in' } });
-  await anyone.http('POST /queues', { name: 'work', topics: ['in'], settings: EXPIRING });
-  await (await anyone.mqtt()).publish('$delayed/3600/in/later', 'text');
-  const channel = await anyone.channel();
-  await channel.assertExchange('front', 'direct', { alternateExchange: 'amq.fanout' });
-  await channel.assertQueue('back', { deadLetterExchange: 'amq.direct' });
-  await channel.bindQueue('back', 'amq.fanout', '');
-  await anyone.close();
-  await open.stop();
-
-  const first = await start(stored);
-  const listed = async ({ access }: typeof first) =>
-    [
-      ...new Set((await access.delegations()).items.map(({ type, name, user = '-' }) => `${type} ${name} ${user}`)),
-    ].sort();
-  const objects = ['delayed in', 'exchange front', 'group work', 'mapping in', 'queue back'];
-  t.deepEqual(
-    await listed(first),
-    objects.map((object) => `${object} -`),
-  );
-  await first.admin.http.send('in', ['before']);
-  await until(() => first.holds('work.dlq', 'before'));
-  await first.user('owner');
-  const cli = (...args: string[]) =>
-    callboard(['acl', ...args, '--user', 'admin', '--password-file', passwordFile], {
-      server: `127.0.0.1:${first.node.native.port}`,
+test.serial(
+  'objects without a user keep working, and an assigned user and withheld messages survive a restart',
+  async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'callboard-indirect-'));
+    t.teardown(() => rmSync(folder, { recursive: true }));
+    const passwordFile = join(folder, 'password');
+    writeFileSync(passwordFile, PASSWORD);
+    const stored = { data: join(folder, 'data'), 'topics.engine': 'local' } as const;
+    const open = await startNode({
+      engine: 'memory',
+      'topics.partitions': 1,
+      'log.level': 'error',
+      ...PORTS,
+      ...stored,
     });
+    const anyone = new User(open, 'anyone', 'unchecked');
+    await anyone.http('POST /topics', { name: 'in', settings: { mqttPrefix: 'in' } });
+    await anyone.http('POST /queues', { name: 'work', topics: ['in'], settings: EXPIRING });
+    await (await anyone.mqtt()).publish('$delayed/3600/in/later', 'text');
+    const channel = await anyone.channel();
+    await channel.assertExchange('front', 'direct', { alternateExchange: 'amq.fanout' });
+    await channel.assertQueue('back', { deadLetterExchange: 'amq.direct' });
+    await channel.bindQueue('back', 'amq.fanout', '');
+    await anyone.close();
+    await open.stop();
 
-  t.regex((await cli('assign', 'owner')).stderr, /mapping +in +owner +user owner has no read right/);
-  await first.access.addRules([rule('owner', 'all queue'), rule('owner', 'all exchange')]);
-  const [unassigned = '', assigned = ''] = (await cli('assign', 'owner')).stderr.split('These were assigned:');
-  t.deepEqual(
-    [/mapping +in/.test(unassigned), /front/.test(unassigned), /exchange +front/.test(assigned)],
-    [true, false, true],
-  );
-  const rights = ['topic', 'group', 'mqtt', 'queue', 'exchange'].map((type) => rule('owner', `all ${type}`));
-  await first.access.addRules(rights);
-  t.is((await cli('assign', 'owner')).code, 0);
-  t.deepEqual(await listed(first), []);
-  await first.stop();
+    const first = await start(stored);
+    const listed = async ({ access }: typeof first) =>
+      [
+        ...new Set((await access.delegations()).items.map(({ type, name, user = '-' }) => `${type} ${name} ${user}`)),
+      ].sort();
+    const objects = ['delayed in', 'exchange front', 'group work', 'mapping in', 'queue back'];
+    t.deepEqual(
+      await listed(first),
+      objects.map((object) => `${object} -`),
+    );
+    await first.admin.http.send('in', ['before']);
+    await until(() => first.holds('work.dlq', 'before'));
+    await first.user('owner');
+    const cli = (...args: string[]) =>
+      callboard(['acl', ...args, '--user', 'admin', '--password-file', passwordFile], {
+        server: `127.0.0.1:${first.node.native.port}`,
+      });
 
-  const second = await start(stored);
-  t.teardown(second.stop);
-  t.deepEqual(await listed(second), []);
-  await second.access.removeRules(rights);
-  t.deepEqual(
-    await listed(second),
-    objects.slice(1).map((object) => `${object} owner`),
-  );
-});
+    t.regex((await cli('assign', 'owner')).stderr, /mapping +in +owner +user owner has no read right/);
+    await first.access.addRules([rule('owner', 'all queue'), rule('owner', 'all exchange')]);
+    const [unassigned = '', assigned = ''] = (await cli('assign', 'owner')).stderr.split('These were assigned:');
+    t.deepEqual(
+      [/mapping +in/.test(unassigned), /front/.test(unassigned), /exchange +front/.test(assigned)],
+      [true, false, true],
+    );
+    const rights = ['topic', 'group', 'mqtt', 'queue', 'exchange'].map((type) => rule('owner', `all ${type}`));
+    await first.access.addRules(rights);
+    t.is((await cli('assign', 'owner')).code, 0);
+    t.deepEqual(await listed(first), []);
+    await first.stop();
+
+    const second = await start(stored);
+    t.deepEqual(await listed(second), []);
+    await second.access.removeRules(rights);
+    t.deepEqual(
+      await listed(second),
+      objects.map((object) => `${object} owner`),
+    );
+
+    const publisher = await second.admin.channel();
+    publisher.publish('front', '', Buffer.from('withheld'), { persistent: true });
+    await publisher.waitForConfirms();
+    await second.stop();
+    const third = await start(stored);
+    t.teardown(third.stop);
+    const reader = await third.admin.channel();
+    t.false(await reader.get('back'));
+    await third.access.addRules(rights);
+    t.is(String((await until(async () => (await reader.get('back')) || undefined)).content), 'withheld');
+  },
+);

@@ -90,7 +90,7 @@ test.serial('a restore stops at the next page without the right on its archive o
 
 for (const lost of ['topic', 'group', null])
   test.serial(
-    `a RocketMQ retry is ${lost ? `cancelled without the right on its ${lost}` : 'delivered with its rights'}`,
+    `a RocketMQ retry is ${lost ? `kept back without the right on its ${lost}` : 'delivered with its rights'}`,
     async (t) => {
       const name = `retried-${lost ?? 'kept'}`;
       await client.admin().createTopic(name);
@@ -105,6 +105,8 @@ for (const lost of ['topic', 'group', null])
       for (const { handle } of await scheduled.list({ topic })) await scheduled.reschedule(handle, { delayMs: 0 });
       await until(async () => (lost ? (await refused('delayed')) > before : holds(topic, 'payload')));
       t.is(await holds(topic, 'payload'), lost === null);
+      if (lost) await access.addRules([rule(name, `read ${lost} ${name}`)]);
+      await until(() => holds(topic, 'payload'));
     },
   );
 
@@ -153,7 +155,7 @@ test.serial('a message that gRPC forwards is parked while its dead-letter topic 
   await until(() => holds(`.DLQ.${name}`, 'payload'));
 });
 
-test.serial('an alternate exchange gets nothing while its declarer lacks either right', async (t) => {
+test.serial('the messages for an alternate exchange wait while its declarer lacks either right', async (t) => {
   const rights = ['read exchange front', 'write exchange fallback'];
   const root = await admin.channel();
   await root.assertExchange('fallback', 'fanout');
@@ -163,17 +165,15 @@ test.serial('an alternate exchange gets nothing while its declarer lacks either 
   await (await declarer.channel()).assertExchange('front', 'direct', { alternateExchange: 'fallback' });
   let returned = 0;
   root.on('return', () => returned++);
-  const publish = async (): Promise<number> => {
+  const count = async (): Promise<number> => (await root.checkQueue('unrouted')).messageCount;
+  for (const [index, right] of rights.entries()) {
+    await access.removeRules([rule('declarer', right)]);
     root.publish('front', 'unbound', Buffer.from('text'), { mandatory: true });
     await root.waitForConfirms();
-    return (await root.purgeQueue('unrouted')).messageCount;
-  };
-  for (const right of rights) {
-    t.is(await publish(), 1);
-    await access.removeRules([rule('declarer', right)]);
-    t.is(await publish(), 0, right);
+    t.is(await count(), index, right);
     await access.addRules([rule('declarer', right)]);
+    await until(async () => (await count()) === index + 1);
   }
-  t.is(returned, 2);
+  t.is(returned, 0);
   await until(async () => (await refused('binding')) === 2);
 });

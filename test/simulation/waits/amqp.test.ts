@@ -1,6 +1,7 @@
 /** What AMQP has checked before a wait must still hold after it. */
 import anyTest from 'ava';
 import { REPLY_TO } from '../../../actors/amqp/contract.ts';
+import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { AMQP_DOCUMENTS, PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
 import { FORMATS_DOCUMENTS, markerOf } from '../../../src/model/features.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
@@ -522,6 +523,23 @@ test('a former mapping is remembered only while a waiting message has it, howeve
   t.like(client.send(['basic.get', { queue: 'patient', noAck: true }]).next('basic.get-ok'), { exchange: 'former' });
   world.pass(20_000);
   world.until(() => !storedText().includes('"exchange":"former"'));
+});
+
+test("the messages for a banned user's bindings enter their queue exactly once, through failovers", (t) => {
+  const { queue, root, client } = setUp();
+  for (const routingKey of ['a', 'b']) client.call('queue.bind', { queue, exchange: 'amq.direct', routingKey });
+  const ban = { type: 'user', name: queue } as const;
+  world.write(AUTH_NAMESPACE, [documentKeys.ban(ban), ban]);
+  for (const routingKey of ['a', 'b', 'a', 'b']) root.publish(routingKey, 50, 'amq.direct');
+  duringFailover(() => {});
+  t.is(root.ready(queue), 0);
+  world.write(AUTH_NAMESPACE, [documentKeys.ban(ban), null]);
+  for (const ms of [450, 520, 560]) {
+    world.pass(ms);
+    world.replaceCoordinators();
+  }
+  world.pass(3_000);
+  t.is(root.ready(queue), 200);
 });
 
 /** Its node is not that of the primary. */
