@@ -163,6 +163,8 @@ export type PluginGatewayRequest =
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
       /** Charges the produce rate of the topic's app, if it has one → {@link AppCharge}. */
       | { readonly type: 'chargeApp'; readonly topic: string; readonly amount: number }
+      /** → those of the topics that have a schema, or may have an interceptor. */
+      | { readonly type: 'checkedTopics'; readonly topics: readonly string[] }
       /** → whether this node leads the partition. */
       | { readonly type: 'leads'; readonly partition: PartitionId }
       /** → `LedPartition[]` */

@@ -26,6 +26,7 @@ import type {
   PluginResult,
   PluginWork,
 } from './contract.ts';
+import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
 type Ready = { readonly type: 'ready'; readonly request: number };
@@ -40,12 +41,15 @@ const METRIC_LEVELS: Partial<Record<Sample[0], number>> = {
 };
 const NO_BYTES = new Uint8Array(0);
 
-type GatewayInit = WithMetadata & { readonly requests: { readonly facts: { readonly cluster: string } } };
+type GatewayInit = WithMetadata & {
+  readonly requests: { readonly facts: { readonly cluster: string }; readonly plugins?: ShardPlugins | undefined };
+};
 
 class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #metadata: ShardMetadata;
   readonly #facts: { readonly cluster: string };
+  readonly #plugins: ShardPlugins | undefined;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
   #report: PluginReport = { samples: [], actors: [] };
@@ -55,6 +59,7 @@ class PluginGateway implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: GatewayInit) {
     this.#context = context;
     this.#facts = init.requests.facts;
+    this.#plugins = init.requests.plugins;
     this.#metadata = init.metadata;
   }
 
@@ -146,6 +151,9 @@ class PluginGateway implements Actor<Inbox> {
         break;
       case 'chargeApp':
         this.#chargeApp(message.topic, message.amount, caller);
+        break;
+      case 'checkedTopics':
+        this.#respond(caller, ok(message.topics.filter((topic) => this.#plugins?.interceptCall(topic, true))));
         break;
       case 'featureLevel':
         this.#respond(caller, ok(metadata.cluster.featureLevel));

@@ -1,6 +1,9 @@
 /**
- * Keeps moves, which pass no interceptor, from taking a record past one that has never seen it. Such a move needs the right
- * that could also disable the plugin, if the interceptor has `guardMoves` or the record would reach a keyed actor.
+ * Keeps moves, which pass no interceptor, from taking a record past one that has never seen it. An interceptor can opt out
+ * with `guardMoves: false`, unless the record would reach a keyed actor.
+ *
+ * A copy may return to the topics of an interceptor that has seen its original. Any client can write the headers that name
+ * the original, so they are only believed for a user who could also disable the plugin. For others, the two are compared.
  */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
@@ -48,6 +51,16 @@ function hasSeen(patterns: Patterns, topic: string, { headers }: MessageContent)
 
 const textOf = ({ value }: RecordHeader): string => Buffer.from(value ?? []).toString();
 
+/** Where a dead letter's headers say that its original is. */
+function originsOf({ headers }: MessageContent): { topic: string; partition: number; offset: number }[] {
+  const text = (name: string): string => headerText(headers, name) ?? '';
+  const native = [DEAD_LETTER.topic, DEAD_LETTER.partition, DEAD_LETTER.offset].map(text).join('/');
+  return [native, text(AMQP_ORIGIN)].flatMap((place) => {
+    const [, topic, partition, offset] = /^([^/]+)\/(\d{1,9})\/(\d{1,15})$/.exec(place) ?? [];
+    return topic === undefined ? [] : { topic, partition: Number(partition), offset: Number(offset) };
+  });
+}
+
 function isCopyOf(copy: MessageContent, original: StoredMessage, topic: string): boolean {
   const isAdded = (header: RecordHeader): boolean =>
     REWRITTEN.includes(header.key) ||
@@ -73,7 +86,7 @@ export class InterceptorGuard {
     this.#tools = tools;
   }
 
-  /** The interceptors that have `guardMoves`. */
+  /** The interceptors that have not opted out. */
   get guarding(): readonly Patterns[] {
     const hooks = this.#tools.plugins?.hooks();
     return hooks?.intercepts.filter((_, index) => hooks.guardMoves[index]) ?? [];
@@ -93,7 +106,7 @@ export class InterceptorGuard {
     copy: Addressed & { headers: readonly RecordHeader[] },
     waiter = POLLING,
   ): Fault | null {
-    if (!this.#tools.security.enabled || source.topic === copy.topic) return null;
+    if (source.topic === copy.topic) return null;
     const denyFor = (interceptors: readonly Patterns[]) => this.#denyFor(interceptors, user, source, copy, waiter);
     const to = this.#nameOf(copy);
     const plugin = pluginOfInput(to);
@@ -116,13 +129,20 @@ export class InterceptorGuard {
     const isBehind = plugins?.isHostBehind;
     const bypassed = this.#bypassedBy(interceptors, source, copy);
     if (bypassed.length === 0 && !isBehind) return null;
-    const denied = denyIndirect(security, user, [{ ...CLUSTER, action: 'alter' }]);
-    if (denied === null || denied.retryable) return denied;
-    const isSeen = isBehind ? undefined : this.#haveSeenOriginal(bypassed, user, copy, waiter);
+    const untrusted = denyIndirect(security, user, [{ ...CLUSTER, action: 'alter' }]);
+    if (untrusted?.retryable) return untrusted;
+    const [from, to] = [this.#nameOf(source), this.#nameOf(copy)];
+    // In a plugin's input, the only doubt is whether the headers are true.
+    if (untrusted === null && pluginOfInput(to) !== undefined) return null;
+    if (isBehind) return UNDECIDED;
+    const isSeen =
+      untrusted === null
+        ? originsOf(copy).some(({ topic }) => bypassed.every((patterns) => matchesTopic(patterns, topic)))
+        : this.#haveSeenOriginal(bypassed, user, copy, waiter);
     if (isSeen !== false) return isSeen ? null : UNDECIDED;
     return fault(
       'TOPIC_DENIED',
-      `moving this message from ${this.#nameOf(source)} to ${this.#nameOf(copy)} could bypass an interceptor, and ${denied.message}`,
+      `moving this message from ${from} to ${to} could bypass an interceptor; publish it to ${to} instead`,
     );
   }
 
@@ -153,7 +173,7 @@ export class InterceptorGuard {
     return unseen.filter((patterns) => topics.some((topic) => matchesTopic(patterns, topic)));
   }
 
-  /** Any client can write the headers that name the original, so the two are compared. Undefined while it is being read. */
+  /** Undefined while the original is being read. */
   #haveSeenOriginal(
     interceptors: readonly Patterns[],
     user: Principal | undefined,
@@ -161,14 +181,11 @@ export class InterceptorGuard {
     waiter: Waiter,
   ): boolean | undefined {
     const { client, security } = this.#tools;
-    const text = (name: string): string => headerText(copy.headers, name) ?? '';
-    const native = [DEAD_LETTER.topic, DEAD_LETTER.partition, DEAD_LETTER.offset].map(text).join('/');
-    for (const place of [native, text(AMQP_ORIGIN)]) {
-      const [, topic = '', partition, offset] = /^([^/]+)\/(\d{1,9})\/(\d{1,15})$/.exec(place) ?? [];
-      const log = client.topics.get(topic)?.partitions[Number(partition)];
+    for (const { topic, partition, offset } of originsOf(copy)) {
+      const log = client.topics.get(topic)?.partitions[partition];
       if (log === undefined || !interceptors.every((patterns) => matchesTopic(patterns, topic))) continue;
       if (denyIndirect(security, user, [onTopic('read', topic)]) !== null) continue;
-      const original = this.#lookup(log, Number(offset), waiter);
+      const original = this.#lookup(log, offset, waiter);
       if (original === 'loading') return undefined;
       if (original === 'end' || 'next' in original || !isCopyOf(copy, original, topic)) continue;
       if (interceptors.every((patterns) => hasSeen(patterns, topic, original))) return true;

@@ -143,6 +143,8 @@ export class MemoryBroker {
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':
         return { type: 'pluginResult', result: ok(true) };
+      case 'checkedTopics':
+        return { type: 'pluginResult', result: ok([]) };
       case 'featureLevel':
         return { type: 'pluginResult', result: ok(this.featureLevel) };
       case 'clusterId':

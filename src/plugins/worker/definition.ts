@@ -196,7 +196,7 @@ export const manifestOf = (definition: AnyPlugin, defaults: WorkerOptions): Mani
   onFailure: definition.intercept?.onFailure ?? defaults.onFailure,
   intercepts: listOf(definition.intercept?.topics),
   routesTo: listOf(definition.intercept?.routesTo),
-  ...(definition.intercept?.guardMoves && { guardMoves: true }),
+  guardMoves: definition.intercept?.guardMoves !== false,
   consumes: listOf((definition.consume ?? definition.sink ?? definition.actors?.from)?.topics).concat(
     definition.actors ? actorTopicsOf(definition.name).inbox : [],
   ),

@@ -15,7 +15,7 @@ import { admit } from '../../core/delivery/admission.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../../model/message.ts';
-import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
+import { DEAD_LETTER, headerText } from '../../model/properties.ts';
 import { THROTTLE_MS_MAX } from '../../model/quota.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
 import { type Broker, faultOf } from '../broker.ts';
@@ -27,6 +27,8 @@ const VALIDATED_MESSAGES_MAX = 5_000;
 export interface Draft extends TimedContent {
   readonly topic: string;
   readonly partition?: PartitionIndex;
+  /** It will be given to a scheduler, and passes the interceptors then. */
+  readonly isScheduled?: boolean;
 }
 
 /** A message that its topic will accept. */
@@ -34,6 +36,12 @@ export interface Output extends TimedContent {
   readonly target: Topic;
   readonly partition: PartitionIndex;
   readonly log: PartitionId;
+}
+
+/** What decides which interceptors a plugin's messages pass. */
+interface Writer {
+  readonly hasInterceptor: boolean;
+  readonly deadLetterTopics: readonly (string | undefined)[];
 }
 
 interface Pending {
@@ -64,6 +72,13 @@ const newMessageOf = (
     ? { topic: id, key, value, headers, timestamp }
     : { topic: id, key, value, headers, timestamp, partition };
 
+function outputOf(draft: Draft, target: Topic, now: number, spread: number): Output | Fault {
+  const admitted = admit(newMessageOf(draft, target), target, now, spread);
+  if ('code' in admitted) return admitted;
+  const { key, value, headers, timestamp } = draft;
+  return { key, value, headers, timestamp, target, partition: admitted.partition, log: admitted.log };
+}
+
 function permanentFault(error: unknown): Fault {
   if (error instanceof CallboardError && !error.retryable) return faultOf(error);
   throw error;
@@ -78,12 +93,24 @@ export class Publisher {
   readonly #pending = new Map<string, Pending>();
   /** The topics whose apps were over their produce rates at the last write. */
   readonly #overRate = new Set<string>();
-  #schemasVersion = 0;
+  readonly #writer: Writer;
   #turns = 0;
 
-  constructor(broker: Broker, now: () => number) {
+  constructor(broker: Broker, now: () => number, writer: Writer) {
+    this.#writer = writer;
     this.#broker = broker;
     this.#now = now;
+  }
+
+  /** An interceptor that publishes would wait for itself, and the topics of plugins take their internal records. */
+  #skipsInterceptors(topic: string): boolean {
+    return this.#writer.hasInterceptor || topic.startsWith('plugin.');
+  }
+
+  /** A dead letter skips the interceptors that have seen its original. In other topics, its headers may be a client's. */
+  #withSource(topic: string, message: NewMessage): NewMessage {
+    const copiedFrom = this.#writer.deadLetterTopics.includes(topic) && headerText(message.headers, DEAD_LETTER.topic);
+    return copiedFrom ? { ...message, copiedFrom } : message;
   }
 
   async publish(message: OutgoingMessage): Promise<Sent> {
@@ -119,7 +146,7 @@ export class Publisher {
     return charge?.throttleMs ?? 0;
   }
 
-  /** Chooses the partitions. @throws CallboardError if a topic or its schema refuses a message. */
+  /** Chooses the partitions. @throws CallboardError if a topic, its schema or an interceptor refuses a message. */
   async prepare(drafts: readonly Draft[]): Promise<Output[]> {
     const results = await this.prepareEach(drafts, this.#turns++);
     for (const result of results) if ('code' in result) throw CallboardError.from(result);
@@ -138,47 +165,60 @@ export class Publisher {
     const now = this.#now();
     const results = drafts.map((draft): Output | Fault => {
       const target = topics.get(draft.topic) as Topic | Fault;
-      if ('code' in target) return target;
-      const admitted = admit(newMessageOf(draft, target), target, now, spread);
-      if ('code' in admitted) return admitted;
-      const { key, value, headers, timestamp } = draft;
-      return { key, value, headers, timestamp, target, partition: admitted.partition, log: admitted.log };
+      return 'code' in target ? target : outputOf(draft, target, now, spread);
     });
-    await this.#validate(results);
+    const checked = await this.#broker.gateway<string[]>({ type: 'checkedTopics', topics: [...topics.keys()] });
+    for (const skips of checked.length > 0 ? [false, true] : []) {
+      const indexes = [...drafts.keys()].filter((index) => {
+        const { topic, isScheduled = false } = drafts[index] as Draft;
+        const isAdmitted = !('code' in (results[index] as Output | Fault));
+        return isAdmitted && checked.includes(topic) && skips === (isScheduled || this.#skipsInterceptors(topic));
+      });
+      for (let from = 0; from < indexes.length; from += VALIDATED_MESSAGES_MAX) {
+        const part = indexes.slice(from, from + VALIDATED_MESSAGES_MAX);
+        const verdicts = await this.#check(
+          part.map((index) => results[index] as Output),
+          skips,
+        );
+        for (const [at, verdict] of verdicts.entries()) {
+          const index = part[at] as number;
+          const { target } = results[index] as Output;
+          if (!verdict.ok) results[index] = permanentFault(CallboardError.from(verdict.fault));
+          else if (!skips) {
+            const { key, value, headers } = verdict.value;
+            results[index] = outputOf({ ...(drafts[index] as Draft), key, value, headers }, target, now, spread);
+          }
+        }
+      }
+    }
     return results;
   }
 
-  /** Replaces the outputs that their schemas refuse. */
-  async #validate(outputs: (Output | Fault)[]): Promise<void> {
-    const broker = this.#broker;
-    this.#schemasVersion = (await broker.readDocuments(SCHEMAS_NAMESPACE, this.#schemasVersion, 0, true)).version;
-    if (this.#schemasVersion === 0) return;
-    const admitted = outputs.flatMap((output, index) => ('code' in output ? [] : { output, index }));
-    for (let from = 0; from < admitted.length; from += VALIDATED_MESSAGES_MAX) {
-      const part = admitted.slice(from, from + VALIDATED_MESSAGES_MAX);
-      const { results }: Intercepted = await broker.ask(batcherAddress(broker.node, 0), {
-        type: 'publish',
-        messages: part.map(({ output }) => newMessageOf(output, output.target)),
-        fromPlugin: true,
-        interceptOnly: true,
-      });
-      part.forEach(({ index }, at) => {
-        const result = results[at];
-        if (result?.ok === false) outputs[index] = permanentFault(CallboardError.from(result.fault));
-      });
-    }
+  /** Passes the outputs to their topics' interceptors and schemas, without storing them. */
+  async #check(outputs: readonly Output[], skipsInterceptors: boolean): Promise<Intercepted['results']> {
+    const { results }: Intercepted = await this.#broker.ask(batcherAddress(this.#broker.node, 0), {
+      type: 'publish',
+      messages: outputs.map((output) => this.#withSource(output.target.name, newMessageOf(output, output.target))),
+      interceptOnly: true,
+      ...(skipsInterceptors && { fromPlugin: true }),
+    });
+    return results;
   }
 
   #open(name: string): Pending {
     const drafts: Draft[] = [];
     const send = async (): Promise<BatcherResponse> => {
       const { id } = await this.#broker.topic(name).finally(() => this.#pending.delete(name));
-      const messages = drafts.map((draft) => ({ ...draft, topic: id }));
+      const messages = drafts.map((draft) => this.#withSource(name, { ...draft, topic: id }));
       this.charge(
         name,
         messages.reduce((sum, message) => sum + contentBytes(message), 0),
       );
-      return this.#broker.ask(batcherAddress(this.#broker.node, 0), { type: 'publish', messages, fromPlugin: true });
+      return this.#broker.ask(batcherAddress(this.#broker.node, 0), {
+        type: 'publish',
+        messages,
+        ...(this.#skipsInterceptors(name) && { fromPlugin: true }),
+      });
     };
     const pending = { drafts, published: send() };
     this.#pending.set(name, pending);

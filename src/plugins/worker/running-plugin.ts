@@ -93,7 +93,11 @@ export class RunningPlugin {
     this.manifest = { ...manifestOf(definition, options), declaration };
     const { name, deadlineMs, routesTo } = this.manifest;
     const now = (): number => clock.now();
-    const publisher = new Publisher(broker, now);
+    const plan = planOf(definition);
+    const publisher = new Publisher(broker, now, {
+      hasInterceptor: definition.intercept !== undefined,
+      deadLetterTopics: [plan?.deadLetterTopic, definition.singleton?.deadLetterTopic],
+    });
     let decoders: Promise<Decoders> | undefined;
     const api: ActorServices['api'] = {
       options: own,
@@ -124,7 +128,6 @@ export class RunningPlugin {
     this.#failures = failures;
     const services = { api, failures, deadlineMs, crash, clock, send: this.#send.bind(this) };
     this.actor = new PluginActor(services, { plugin: name, node: broker.node }, () => definition);
-    const plan = planOf(definition);
     const shared = { broker, actor: this.actor, publisher, clock, api, deadlineMs, worker: options };
     this.singleton = definition.singleton && new Singleton(name, definition.singleton, shared);
     if (plan !== undefined) {

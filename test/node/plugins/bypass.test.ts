@@ -1,4 +1,4 @@
-/** A user who cannot disable an interceptor with `guardMoves` cannot move a record past it either. */
+/** No move or plugin takes a record past an interceptor, unless the interceptor has `guardMoves: false`. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -18,10 +18,7 @@ const folder = mkdtempSync(join(tmpdir(), 'callboard-bypass-'));
 const [port, rocketPort] = [await freePort(), await freePort()];
 const SIGNING_KEY = 'the signing key of ann';
 const topics = ['orders', 'mapped', 'shop.*', 'shop-*', '.*', 'plugin.picky.inbox'];
-const instances = [
-  { topics, guardMoves: true },
-  { name: 'lax', topics: ['lax'] },
-];
+const instances = [{ topics }, { name: 'lax', topics: ['lax'], guardMoves: false }];
 const node = await TestNode.start({
   shards: 1,
   flags: [
@@ -73,6 +70,32 @@ test('a real dead letter returns to its intercepted topic, and a forged one need
   }
   await root.admin().deadLetters.redrive('billing', { to: 'orders', limit: 1 });
   t.deepEqual(await readTexts(root, 'orders', 3), ['(a)', '(a)', 'own']);
+});
+
+test("an administrator's redrive does not bring a foreign dead letter into an intercepted topic", async (t) => {
+  await failOne('foreign', 'elsewhere');
+  await readTexts(root, 'foreign.dlq', 1);
+  await t.throwsAsync(root.admin().deadLetters.redrive('foreign', { to: 'orders' }), BYPASS);
+});
+
+test("a plugin's outputs pass the interceptors, and its dead letters only those that have not seen them", async (t) => {
+  writeFileSync(
+    join(folder, 'relay.ts'),
+    `import { defineActors } from 'callboard/plugin';
+    export default defineActors({
+      name: 'relay', partitions: 1, from: { topics: 'shop.relayed' }, initial: () => 0,
+      retry: { deliveriesMax: 1 }, deadLetterTopic: 'shop.failed',
+      start: (context) => void context.publish({ topic: 'shop.direct', value: 'started' }),
+      receive(message, self) {
+        if (message.text() === '(bad)') throw new Error('not good');
+        self.publish({ topic: 'shop.output', value: 'output' });
+      },
+    });`,
+  );
+  await producer.sendBatch(['good', 'bad'].map((value) => ({ topic: 'shop.relayed', key: value, value })));
+  await root.admin().addPlugin('relay.ts');
+  const texts = await Promise.all(['direct', 'output', 'failed'].map((name) => readTexts(root, `shop.${name}`, 1)));
+  t.deepEqual(texts, [['(started)'], ['(output)'], ['(bad)']]);
 });
 
 test("a queue's own topics take its messages, but do not pass them on to other intercepted topics", async (t) => {
@@ -173,14 +196,14 @@ test('run() retries in place if the original is gone, and reports the message th
   t.like(errors.at(-1), { code: 'REJECTED_RECORD', delivery: { topic, offset: 0, deliveryCount: 3, isFinal: true } });
 });
 
-test('without guardMoves, dead letters and redrives enter an intercepted topic unchanged', async (t) => {
+test('with guardMoves off, dead letters and redrives enter an intercepted topic unchanged', async (t) => {
   await failOne('direct', 'first', 'lax');
   await failOne('indirect', 'second');
   await until(() => deadLetters.redrive('indirect', { to: 'lax' }));
   t.deepEqual(await readTexts(root, 'lax', 2), ['a', 'a']);
 });
 
-test("without guardMoves, a sink's retry topic takes any record, but only a real one has its first topic", async (t) => {
+test("with guardMoves off, a sink's retry topic takes any record, but only a real one has its first topic", async (t) => {
   writeFileSync(
     join(folder, 'echo.ts'),
     `export default { name: 'echo', sink: { topics: 'lax', open: () => ({

@@ -89,9 +89,11 @@ export class Plan {
         refused.set(record.message, "a job's value must be JSON in UTF-8");
     }
     const passed = records.filter(({ message }) => !refused.has(message));
-    const drafts = passed.map(
-      ({ message: { key, headers, timestamp }, value }): Draft => ({ topic, key, value, headers, timestamp }),
-    );
+    const delayed = new Set(jobs.filter(({ row }) => isDelayed(row)).map(({ message }) => message));
+    const drafts = passed.map(({ message, value }): Draft => {
+      const { key, headers, timestamp } = message;
+      return { topic, key, value, headers, timestamp, isScheduled: delayed.has(message) };
+    });
     const results = await publisher.prepareEach(drafts, this.#spread);
     for (const [index, { message }] of passed.entries()) {
       const result = results[index] as Output | Fault;
