@@ -97,7 +97,7 @@ test('the first decision wins, and repeating it changes nothing', async (t) => {
   t.is(await run('sub decisions -o beginning -n 2 -f %s,'), 'kept,last,');
 });
 
-test('an undecided message is rolled back after exactly 15 check-backs', async (t) => {
+test('an undecided message gets exactly 15 check-backs, and can still be committed', async (t) => {
   const attempts: number[] = [];
   const producer = client.halfMessages({
     group: 'undecided',
@@ -108,12 +108,12 @@ test('an undecided message is rolled back after exactly 15 check-backs', async (
     },
   });
   const half = await producer.prepare({ topic: 'undecided', value: 'x' });
-  await until('the rollback', async () => (await admin.scheduled.count({ topic: 'undecided' })).length === 0, {
-    retryErrors: true,
-  });
+  await until('the last check-back', () => attempts.length >= 15);
   await producer.close();
   t.deepEqual(attempts, range(1, 16));
-  await t.throwsAsync(half.commit(), { code: 'ALREADY_DECIDED' });
+  t.like(await admin.scheduled.count({ topic: 'undecided' }), [{ messages: 1 }]);
+  await half.commit();
+  t.is(await run('sub undecided -o beginning -n 1 -f %s'), 'x');
 });
 
 test('the bytes of a fetch fall with the share that matches', async (t) => {
