@@ -345,6 +345,7 @@ export class RecordReader implements Participant {
           topic: owner?.topic.id ?? id(0),
           partition: owner?.index ?? id(0),
           aborted: response.aborted ?? NONE_ABORTED,
+          appendRuns: response.appendRuns,
           isSequenced: owner !== undefined && needsSequencer(owner.topic, owner.index),
         },
       );

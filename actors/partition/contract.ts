@@ -6,6 +6,7 @@
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Expiry } from '../../src/core/log/partition/retention.ts';
 import type { Aborted } from '../../src/core/log/producers/transactions.ts';
+import type { AppendRun } from '../../src/model/append-runs.ts';
 import type { BatchRange } from '../../src/model/batch-range.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Holder } from '../../src/model/holders.ts';
@@ -206,6 +207,8 @@ export type PartitionResponse =
       readonly stable: Offset;
       /** Aborted transactions that overlap these records. Absent if there are none or the read is uncommitted. */
       readonly aborted?: readonly Aborted[];
+      /** The append times of those batches whose timestamps do not show them. Absent if there are none. */
+      readonly appendRuns?: readonly AppendRun[];
       /** Offset after the last returned batch, or the requested offset if the result is empty. */
       readonly next: Offset;
       readonly bytes: Uint8Array;

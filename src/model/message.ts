@@ -72,6 +72,8 @@ export interface StoredMessage extends PublishedMessage, RecordLocation {
   readonly batch: Uint8Array;
   /** The batch's producer id, in a copy that has no batch. */
   readonly producer?: number;
+  /** When the record was appended at the latest, in Unix ms. Set only if that is after its timestamp. */
+  readonly appendedAt?: number;
   readonly topicSequence: TopicSequence | null;
 }
 

@@ -54,7 +54,7 @@ export interface QueueSettings {
   /** Created on first use. If empty, dead letters are counted and discarded. */
   readonly deadLetterTopic: string;
   readonly deadLetterExpired: boolean;
-  /** Expiry relative to the record's timestamp. The `expires-at` header applies as well. */
+  /** Expiry relative to the later of the record's timestamp and its append. The `expires-at` header applies as well. */
   readonly messageTtlMs: number;
   /** `key`: one unacked message per key; messages without a key are unordered. `all`: one per queue. */
   readonly ordered: 'none' | 'key' | 'all';

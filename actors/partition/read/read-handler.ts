@@ -220,6 +220,8 @@ export class ReadHandler {
     const stable = this.#stable;
     let response: Records = { type: 'records', request, offset, begin, end, stable, next, bytes, arenaRef, continues };
     if (aborted.length > 0) response = { ...response, aborted };
+    const appendRuns = this.#log.appendTimes.within(offset, next);
+    if (appendRuns !== undefined) response = { ...response, appendRuns };
     return topicSequence === undefined ? response : { ...response, ticket: topicSequence };
   }
 

@@ -74,7 +74,7 @@ export class SparseReads {
     client.readBatch(log, first, (response) => {
       if (response.type === 'refused') return then(undefined);
       const { topic, index: partition = id<PartitionIndex>(0) } = client.topics.ownerOf(log) ?? {};
-      const { bytes, aborted = [] } = response;
+      const { bytes, aborted = [], appendRuns } = response;
       const message =
         topic &&
         copyMessage({
@@ -82,6 +82,7 @@ export class SparseReads {
           first,
           bytes,
           aborted,
+          appendRuns,
           topic: topic.id,
           partition,
           isSequenced: needsSequencer(topic, partition),

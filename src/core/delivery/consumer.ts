@@ -50,7 +50,9 @@ export interface Consumer {
 }
 
 /** A record need not be read to be queued. Without its content it has no size, priority or expiry. */
-export type Enqueued = StoredMessage | Pick<StoredMessage, 'log' | 'logOffset' | 'value' | 'headers' | 'timestamp'>;
+export type Enqueued =
+  | StoredMessage
+  | Pick<StoredMessage, 'log' | 'logOffset' | 'value' | 'headers' | 'timestamp' | 'appendedAt'>;
 
 export interface EnqueueOptions {
   /** A non-negative integer below 2^48 that is returned with each delivery. */

@@ -531,7 +531,7 @@ export class Queue {
   }
 
   /** The last moment at which the message may be delivered, or 0. */
-  expiryOf({ headers, timestamp }: Enqueued): number {
+  expiryOf({ headers, timestamp, appendedAt = timestamp }: Enqueued): number {
     const { messageTtlMs } = this.settings;
     const own = headers.length === 0 ? undefined : headerNumber(headers, PROPERTY.expiresAt);
     if (own === undefined && messageTtlMs < 0) return 0;
@@ -539,22 +539,29 @@ export class Queue {
     const never = Number.MAX_SAFE_INTEGER;
     const expiresAt = Math.min(
       own ?? never,
-      messageTtlMs < 0 ? never : (timestamp < 0 ? now : timestamp) + messageTtlMs,
+      messageTtlMs < 0 ? never : (timestamp < 0 ? now : appendedAt) + messageTtlMs,
     );
     // A time to live of zero means "only if a consumer is waiting".
-    return Math.max(1, expiresAt === timestamp && this.window.backlog.indexed ? now : expiresAt);
+    const isZero = expiresAt === (expiresAt === own ? timestamp : appendedAt);
+    return Math.max(1, isZero && this.window.backlog.indexed ? now : expiresAt);
   }
 
   /** When a message with this expiry can no longer be delivered. 0 stands for never. */
-  deadlineOf(expiresAt: number, { headers, timestamp }: Enqueued): number {
+  deadlineOf(expiresAt: number, { headers, timestamp, appendedAt }: Enqueued): number {
     if (expiresAt === 0) return NEVER;
     const date = expiryDateOf(headers);
-    if (date === undefined) return this.#restated(expiresAt, timestamp);
+    // The queue's time to live counts by the broker's clock, which has taken the steps that a producer may have missed.
+    const isFromAppend =
+      appendedAt !== undefined &&
+      this.settings.messageTtlMs >= 0 &&
+      expiresAt !== headerNumber(headers, PROPERTY.expiresAt);
+    const start = isFromAppend ? appendedAt : timestamp;
+    if (date === undefined) return this.#restated(expiresAt, start);
     const own = Math.max(date, expiresAt);
     // A step may be false, so the date must have passed both with and without it.
     const byDate = Math.max(own + this.#environment.dateLagMs, this.#environment.restated(own, -1, timestamp));
     const isTtlShorter = this.settings.messageTtlMs >= 0 && expiresAt < date;
-    return isTtlShorter ? Math.min(byDate, this.#restated(expiresAt, timestamp)) : byDate;
+    return isTtlShorter ? Math.min(byDate, this.#restated(expiresAt, start)) : byDate;
   }
 
   #restated(expiresAt: number, timestamp = -1): number {

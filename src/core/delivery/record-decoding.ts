@@ -1,4 +1,5 @@
 /** Turns a read_committed read into messages, and defines the records of the relocation log. */
+import { type AppendRun, appendTimeOf } from '../../model/append-runs.ts';
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
@@ -30,6 +31,7 @@ export interface LogRead {
   readonly first: number;
   readonly bytes: Uint8Array;
   readonly aborted: readonly (readonly [producer: number, first: number])[];
+  readonly appendRuns?: readonly AppendRun[] | undefined;
   /** The batches may carry topic sequence numbers. */
   readonly isSequenced?: boolean;
 }
@@ -147,6 +149,7 @@ export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined, needs
   if (read.isSequenced ? topicSequence === null : topicSequence !== null) return undefined;
   const batch = isPayload(bytes) && !needsBatch ? headerOf(bytes) : copyOf(bytes);
   let memoryBytes = SPAN_BYTES + batch.length + (topicSequence === null ? 0 : TOPIC_SEQUENCE_BYTES);
+  const appendedAt = appendTimeOf(bytes, read.appendRuns);
   let pinned: ArrayBufferLike | undefined;
   const messages = records.map(({ message: { key, value, headers }, timestamp }, index): StoredMessage => {
     const offset = id<Offset>(first + index);
@@ -154,7 +157,20 @@ export function spanOfEncoded(read: LogRead, encoded: Encoded | undefined, needs
     const buffer = value?.buffer ?? pinned;
     memoryBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES + (buffer === pinned ? 0 : (buffer?.byteLength ?? 0));
     pinned = buffer;
-    return { topic, partition, offset, timestamp, key, value, headers, log, logOffset: offset, batch, topicSequence };
+    const stored = {
+      topic,
+      partition,
+      offset,
+      timestamp,
+      key,
+      value,
+      headers,
+      log,
+      logOffset: offset,
+      batch,
+      topicSequence,
+    };
+    return withAppendTime(stored, appendedAt);
   });
   return { log, first, next: first + messages.length, lost: false, messages, memoryBytes };
 }
@@ -165,6 +181,9 @@ export function copyMessage(read: LogRead): StoredMessage | undefined {
   return message?.logOffset === read.first ? message : undefined;
 }
 
+const withAppendTime = (message: StoredMessage, appendedAt: number): StoredMessage =>
+  appendedAt > message.timestamp ? { ...message, appendedAt } : message;
+
 function stampOf(records: Records): Stamp | null {
   const topicSequence = records.next() ? topicSequenceOf(records.headers) : null;
   return topicSequence && { topicSequence, offset: records.offset };
@@ -173,7 +192,7 @@ function stampOf(records: Records): Stamp | null {
 /** Returns false if it stopped because the span has reached `bytesMax`. */
 function addMessages(
   span: Decoding,
-  { log, topic, partition }: LogRead,
+  { log, topic, partition, appendRuns }: LogRead,
   batch: Uint8Array,
   records: Records,
   stamp: Stamp | null,
@@ -181,6 +200,7 @@ function addMessages(
 ): boolean {
   const topicSequence = stamp?.topicSequence ?? null;
   if (topicSequence !== null) span.memoryBytes += TOPIC_SEQUENCE_BYTES + NUMBER_BYTES * topicSequence.ends.length;
+  const appendedAt = appendTimeOf(batch, appendRuns);
   while (records.next()) {
     const { offset, timestamp, sharedKey: key, value, sharedHeaders } = records;
     const headers = offset === stamp?.offset ? sharedHeaders.slice(0, -1) : sharedHeaders;
@@ -197,7 +217,7 @@ function addMessages(
       batch,
       topicSequence,
     };
-    span.messages.push(log === RELOCATION_LOG ? withOrigin(message) : message);
+    span.messages.push(log === RELOCATION_LOG ? withOrigin(message) : withAppendTime(message, appendedAt));
     span.next = offset + 1;
     span.memoryBytes += MESSAGE_BYTES + headers.length * HEADER_BYTES;
     if (span.memoryBytes >= bytesMax) return false;

@@ -158,9 +158,10 @@ test('a stricter limit drops what the dry run has counted', async (t) => {
 
   await queueOf('aged', 0);
   await send('aged', 3_000, Date.now() - 7_200_000);
-  await send('aged', 2);
+  // The time to live counts from the append at the earliest, so it must be short, and only a later timestamp outlasts it.
+  await send('aged', 2, Date.now() + 7_200_000);
   t.regex((await run('queue clean aged --state waiting --older-than 1h --dry-run')).text, /remove 3000 waiting/);
-  await predicts(t, 'queue alter aged --set messageTtlMs=1h', 'For queue aged: 3,000 messages dropped.');
+  await predicts(t, 'queue alter aged --set messageTtlMs=1', 'For queue aged: 3,000 messages dropped.');
   await using worker = client.queue({ queue: 'aged', topics: 'aged' });
   void worker.run(() => {});
   await until(async () => (await admin.queues.describe('aged')).totals.acked === 2);

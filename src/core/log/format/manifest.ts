@@ -3,6 +3,7 @@
  * comes from the segment indexes and the journal instead.
  */
 
+import type { SavedAppendTimes } from '../../../model/append-runs.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import type { EpochHistory } from '../../../model/epoch-history.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
@@ -43,6 +44,8 @@ export interface Manifest {
   readonly producers: boolean;
   /** Ascending and without gaps; only the last one may be open. */
   readonly segments: readonly SegmentRecord[];
+  /** Absent in rebuilt manifests and those of older versions. */
+  readonly appendTimes?: SavedAppendTimes;
   /** Only in a cluster. Later epochs are recovered from the journal, or from the open segment's index. */
   readonly epochs?: EpochHistory;
   /** Only in a cluster: compaction may have removed tombstones and transaction markers below this offset. */

@@ -377,9 +377,11 @@ export class Flushing {
     const { replicated, epochs, purgedTo } = this.#log;
     const replica = replicated && { epochs: epochsBefore(epochs, Math.max(begin, this.#log.indexedTo())), purgedTo };
     if (replica) this.#listedEpoch = lastEpoch(replica.epochs);
+    const appendTimes = this.#log.appendTimes.save(Math.min(this.#log.durable, this.#log.highWatermark));
+    const manifest = { partition, begin, clean, cleanedTo, producers, segments, appendTimes, ...replica };
     return {
       kind: 'manifest',
-      bytes: encodeManifest({ partition, begin, clean, cleanedTo, producers, segments, ...replica }, tools.crc32c),
+      bytes: encodeManifest(manifest, tools.crc32c),
       clean,
       begin,
       remove,

@@ -10,12 +10,13 @@ import { isControl } from '../../../model/control.ts';
 import type { Crc32c } from '../../../model/crc.ts';
 import { epochsBefore, NO_EPOCHS, withBatch } from '../../../model/epoch-history.ts';
 import { type Fault, failed } from '../../../model/faults.ts';
-import type { Epoch, Offset, PartitionId } from '../../../model/ids.ts';
+import { type Epoch, FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../model/ids.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, KIB, MIB } from '../../../model/limits.ts';
 import { segmentMsOf, type TopicSettings } from '../../../model/topic.ts';
 import { DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { MemoryClaim } from '../memory-topics.ts';
 import type { ProducersSnapshot } from '../producers/producers.ts';
+import { AppendTimes } from './append-times.ts';
 import { type Allocate, Chunk, ceilBlock, floorBlock } from './chunk.ts';
 import { DirectBatches } from './direct.ts';
 import { isSealed, openSegment, type Segment } from './segment.ts';
@@ -136,6 +137,7 @@ export class PartitionLog {
   /** Records below this offset are committed and visible to consumers. */
   highWatermark = 0 as Offset;
   readonly direct = new DirectBatches();
+  readonly appendTimes = new AppendTimes();
   /** Half-open offset ranges that failed their checksums, ascending. */
   damaged: (readonly [Offset, Offset])[] = [];
   /** Incremented when appended batches are discarded, so that late journal responses can be ignored. */
@@ -236,6 +238,7 @@ export class PartitionLog {
     if (this.checkpoint !== 0) entry.checkpoint = this.checkpoint;
     this.place(chunk, batch, entry);
     if (noteAppended(segment, batch, now) && this.isErased) this.hasUnsavedAges = true;
+    if (this.partition >= FIRST_USER_PARTITION) this.appendTimes.note(batch, entry.base, next, now);
     if (isFarFuture(entry.maxTimestamp, now)) this.firstFarFuture ??= entry;
     if (isDirect) this.direct.add(entry.base, segment, segment.bytes);
     if (this.inMemory) this.#markDurable();

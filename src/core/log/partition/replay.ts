@@ -5,7 +5,7 @@
 
 import { assert } from '../../../model/assert.ts';
 import { withBatch } from '../../../model/epoch-history.ts';
-import type { Offset } from '../../../model/ids.ts';
+import { FIRST_USER_PARTITION, type Offset } from '../../../model/ids.ts';
 import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { Manifest } from '../format/manifest.ts';
 import type { SegmentIndex } from '../format/segment-index.ts';
@@ -35,6 +35,7 @@ export function restoreManifest(log: PartitionLog, manifest: Manifest): Segment 
   log.keepsProducers = manifest.producers;
   log.epochs = manifest.epochs ?? log.epochs;
   log.purgedTo = manifest.purgedTo ?? log.purgedTo;
+  if (manifest.appendTimes !== undefined) log.appendTimes.restore(manifest.appendTimes);
   const last = log.segments.at(-1);
   log.logEndOffset = last?.end ?? manifest.begin;
   return last === undefined || isSealed(last) ? null : last;
@@ -88,6 +89,7 @@ export function sealLost(log: PartitionLog, segment: Segment, end: Offset, segme
 export function finishRecovery(log: PartitionLog, now: number, lostFrom = log.logEndOffset): void {
   const { active } = log;
   log.hasUnsavedAges = estimateAges(log.segments, now);
+  if (log.partition >= FIRST_USER_PARTITION) log.appendTimes.estimate(log.segments, now);
   log.durable = Math.min(log.durable, Math.max(lostFrom, log.flushedTo())) as Offset;
   log.journalDurable = Math.min(log.journalDurable, log.durable) as Offset;
   log.journalWritten = log.journalDurable;
