@@ -58,18 +58,19 @@ function topicDefault<K extends keyof TopicSettings>(name: K): Rule<TopicSetting
   return setting(rule.about, { allowed: rule.allowed + unitsHelp(units), parse }, TOPIC_DEFAULTS[name]);
 }
 
-const topicRules = {
-  ...(Object.fromEntries(DEFAULTED_SETTINGS.map((name) => [`topics.${name}`, topicDefault(name)])) as {
-    [K in DefaultedSetting as `topics.${K}`]: Rule<TopicSettings[K]>;
-  }),
-  'topics.keepUnconsumed': setting<boolean | 'auto'>(
-    TOPIC_SETTINGS.keepUnconsumed.about,
-    {
-      allowed: 'true, false, or auto, which leaves it unset',
-      parse: (given) => (given === 'auto' ? given : boolean.parse(given)),
-    },
-    'auto',
-  ),
+const keepUnconsumed = setting<boolean | 'auto'>(
+  TOPIC_SETTINGS.keepUnconsumed.about,
+  {
+    allowed: `${boolean.allowed}, or auto, which leaves it unset`,
+    parse: (given) => (given === 'auto' ? given : boolean.parse(given)),
+  },
+  'auto',
+);
+
+const topicRules = Object.fromEntries(
+  DEFAULTED_SETTINGS.map((name) => [`topics.${name}`, name === 'keepUnconsumed' ? keepUnconsumed : topicDefault(name)]),
+) as {
+  [K in DefaultedSetting as `topics.${K}`]: Rule<K extends 'keepUnconsumed' ? boolean | 'auto' : TopicSettings[K]>;
 };
 
 /** Converts a string to a number if the setting is numeric, and otherwise lower-cases it to match enum values. */

@@ -2,6 +2,7 @@
 
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
+import { minuteText } from '../../../src/model/impact-text.ts';
 import { resultsTopicOf } from '../../../src/model/job.ts';
 import { missingJobSettings } from '../../../src/model/job-topic.ts';
 import { deadLetterTopicOf, definitionOf, type QueueDefinition, retryTopicOf } from '../../../src/model/named-queue.ts';
@@ -80,10 +81,12 @@ function* checkEarlierQueue(context: RequestContext, name: string, topic: Topic)
   );
 }
 
+const MINUTE_MS = 60_000;
+
 function* checkKeyOrder(context: RequestContext, name: string, topic: Topic): Task<Fault | null> {
   return refuseIf(
     yield* hasMovedKeys(context, topic),
     `topic ${topic.name} has records from before it gained partitions, so the ordered queue ${name} would deliver a key's messages out of order`,
-    `Give "from" as end, or as a time. The order holds for the messages since ${new Date(topic.grownAt ?? 0).toISOString()}.`,
+    `Give "from" as end, or as a time. The order holds for the messages since ${minuteText((topic.grownAt ?? 0) + MINUTE_MS)}.`,
   );
 }

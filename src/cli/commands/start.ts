@@ -27,7 +27,7 @@ export function withSettings(target: Command, { settings }: Dependencies): Comma
   target.option('--config <file>', 'YAML settings file (default: callboard.yaml, if it exists)');
   for (const setting of settings.toSorted((a, b) => RANKS[a.importance] - RANKS[b.importance])) {
     const { flag, description, defaultText, isSwitch, allowed, importance } = setting;
-    const value = allowed === 'true or false' && defaultText === 'false' ? '[value]' : '<value>';
+    const value = allowed.startsWith('true or false') && defaultText !== 'true' ? '[value]' : '<value>';
     const help = defaultText === '' ? description : `${description} (default: ${defaultText})`;
     target.addOption(new Option(isSwitch ? flag : `${flag} ${value}`, help).hideHelp(importance !== 'high'));
   }

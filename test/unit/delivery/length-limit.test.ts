@@ -10,7 +10,13 @@ const ignore = (): void => {};
 test('a limit in bytes drops nothing while a consumer is about to take the head', (t) => {
   const settings = mergeQueueSettings(undefined, { lengthBytesMax: 10, overflow: 'drop-head' }, true);
   if (!settings.ok) return t.fail(settings.fault.message);
-  const environment: Partial<QueueEnvironment> = { now: 1, touch: ignore, count: ignore, isFullFor: () => false };
+  const environment: Partial<QueueEnvironment> = {
+    now: 1,
+    touch: ignore,
+    count: ignore,
+    lose: ignore,
+    isFullFor: () => false,
+  };
   const definition = { id: 1, ref: { scope: 'q', name: 'q' }, settings: settings.value, transient: true };
   const queue = new Queue(environment as QueueEnvironment, definition, new IndexedBacklog());
   const credit = { messages: 1, bytes: 100 };
