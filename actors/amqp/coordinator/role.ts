@@ -8,11 +8,10 @@ import { gatherEach } from '../../messaging/gather.ts';
 import type { Answer, Publish } from '../contract.ts';
 import { Congestion } from './congestion.ts';
 import type { Environment } from './environment.ts';
-import type { HeldMessages } from './held-messages.ts';
 import type { Source } from './sources.ts';
 import { NO_PRESSURE, type Pressure } from './sync.ts';
 import { type AmqpQueue, type Change, type LocalQueue, type TopologyOwner, VirtualHost } from './virtual-host.ts';
-import { WithheldMessages } from './withheld-messages.ts';
+import { type Surroundings, WithheldMessages } from './withheld-messages.ts';
 
 export type Done = (failure: Fault | null) => void;
 
@@ -29,7 +28,7 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   readonly congestion: Congestion;
   readonly withheld = new WithheldMessages(this);
   /** Only the primary has them. */
-  abstract readonly held: HeldMessages | null;
+  abstract readonly held: Surroundings['held'];
   /** The batches of messages that it is storing, and has yet to route. */
   storing = 0;
   #batchesStored = 0;

@@ -22,14 +22,26 @@ import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION } from '../contract.ts';
+import type { Congestion } from './congestion.ts';
 import { enqueueOptionsOf } from './destinations.ts';
+import type { Environment } from './environment.ts';
 import { isMappingLink, type Link } from './rights.ts';
-import type { Role } from './role.ts';
 import { exchangeOf, routingKeysOf } from './sources.ts';
-import type { Change, LocalQueue } from './virtual-host.ts';
+import type { Change, LocalQueue, VirtualHost } from './virtual-host.ts';
 
 /** In JSON, it follows {@link PREFIX} in the name of its queue. Part of the storage format. An exchange is a delayed one. */
 type Route = readonly [type: 'queue' | 'exchange', destination: string, via: readonly Link[]];
+
+/** The parts of a virtual host's primary or secondary that this needs. */
+export interface Surroundings {
+  readonly vhost: VirtualHost;
+  readonly environment: Environment;
+  readonly congestion: Congestion;
+  /** Keeps the messages for delayed exchanges. */
+  readonly held: {
+    queueFor(purpose: readonly ['delay', exchange: string, user: string], runAs: Principal | undefined): QueueHandle;
+  } | null;
+}
 
 interface Holding {
   readonly route: Route;
@@ -63,14 +75,14 @@ function limitsOf(queue: LocalQueue | undefined): Partial<QueueSettings> {
 }
 
 export class WithheldMessages {
-  readonly #role: Role;
+  readonly #role: Surroundings;
   /** By the JSON of their route. */
   readonly #holdings = new Map<string, Holding>();
   /** The links at which messages wait. */
   #links = new Set<Link>();
   #isCheckDue = false;
 
-  constructor(role: Role) {
+  constructor(role: Surroundings) {
     this.#role = role;
   }
 
