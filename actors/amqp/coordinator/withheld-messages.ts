@@ -40,6 +40,7 @@ export interface Surroundings {
   /** Keeps the messages for delayed exchanges. */
   readonly held: {
     queueFor(purpose: readonly ['delay', exchange: string, user: string], runAs: Principal | undefined): QueueHandle;
+    review(review: Review): void;
   } | null;
 }
 
