@@ -119,6 +119,8 @@ export class TestNode {
   readonly port: number;
   readonly kafkaPort: number;
   readonly adminPort: number;
+  /** Further variables for the next starts. */
+  environment: NodeJS.ProcessEnv = {};
   readonly #flags: readonly string[];
   readonly #nodeArgs: readonly string[];
   /** The node keeps its slot while it is down, so that a restart does not wait. */
@@ -187,7 +189,7 @@ export class TestNode {
     const ports = { native: this.port, kafka: this.kafkaPort, admin: this.adminPort };
     const portFlags = Object.entries(ports).flatMap(([name, port]) => [`--${name}-port`, String(port)]);
     const args = [...this.#nodeArgs, '--data', this.data, ...portFlags, ...flags];
-    const env = { ...process.env, NODE_COMPILE_CACHE: compileCacheOfNodes() };
+    const env = { ...process.env, NODE_COMPILE_CACHE: compileCacheOfNodes(), ...this.environment };
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'], env });
     this.#child = child;
     running.add(child.once('exit', () => running.delete(child)));

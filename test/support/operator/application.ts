@@ -9,7 +9,7 @@ import type pg from 'pg';
 import type { Client } from '../../../src/client/index.ts';
 import { ignore } from '../stock-clients/client.ts';
 import { until } from '../until.ts';
-import { connectTo, QUEUE_SETTINGS, type RunningClient, startClient } from './clients.ts';
+import { Crash, connectTo, QUEUE_SETTINGS, type RunningClient, startClient } from './clients.ts';
 import {
   CONSUMERS,
   type Consumer,
@@ -21,7 +21,7 @@ import {
   TOPICS,
 } from './consumers.ts';
 import { Ledger, type Sent } from './ledger.ts';
-import { type Layout, Site } from './site.ts';
+import { type Layout, ROLES, Site } from './site.ts';
 import { Link, type Targets } from './targets.ts';
 import type { Violation } from './violations.ts';
 
@@ -50,17 +50,32 @@ export interface Condition {
   mayRefuseToRun: boolean;
   /** It fails on the special messages from this id on. */
   failsFrom: number;
+  /** The message on which its client crashes. */
+  poison?: { readonly id: number; crashesLeft: number } | undefined;
+}
+
+export interface Sending {
+  /** Default: none, except in the topic `reminders`. */
+  readonly delayMs?: number;
+  /** The acknowledged message of the same key that was sent before it. */
+  readonly follows?: Sent | undefined;
 }
 
 const LOAD_PAUSE_MS = 200;
 const SEND_MS_MAX = 20_000;
 const CLOSE_MS_MAX = 10_000;
+/** The lease of a worker that is going to crash, since its messages return only when their leases end. */
+const SHORT_LEASE_MS = 1_000;
 /** An actor that only gets a message at the start, so that later ones do not overwrite what a step did to it. */
 export const IDLE_KEY = 'idle';
 export const TABLES = ['orders', 'orders_v2'] as const;
+/** They reach every partition. */
+export const KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
 
 const patiently = (work: Promise<unknown> | undefined, ms: number) =>
   Promise.race([work?.catch(ignore), sleep(ms, undefined, { ref: false })]);
+
+const abandon = (client: Client) => client.close({ signal: AbortSignal.timeout(100) }).catch(ignore);
 
 /** A node that is starved of CPU time misses the fixed timeouts of clients, above all while it loads its modules. */
 const persist = (what: string, start: () => Promise<unknown>) =>
@@ -81,16 +96,22 @@ export class Application {
   comparisons = 0;
   /** With which the web service answers a message that it cannot handle. */
   refusalStatus = 422;
+  /** How far the timestamps of the load's messages are behind. */
+  producerLagMs = 0;
+  /** The administrator's client. */
   client!: Client;
   readonly #targets: Targets;
   /** The schema in PostgreSQL and the prefix in Mosquitto. */
   readonly #space = `seed_${randomBytes(6).toString('hex')}`;
   readonly #conditions = new Map<string, Condition>();
   readonly #clients = new Map<string, RunningClient>();
+  /** The consumers whose clients have crashed, and are not closed yet. */
+  readonly #crashed = new Set<Consumer>();
   readonly #sending = new Set<Promise<unknown>>();
   readonly #cleanups: (() => unknown)[] = [];
+  #sender!: Client;
   #producer!: ReturnType<Client['producer']>;
-  #jobs: { add(name: 'send', data: { id: number }): Promise<unknown> } | undefined;
+  #jobs: { add(name: 'send', data: { id: number }, options: { delayMs?: number }): Promise<unknown> } | undefined;
   #database!: pg.Client;
   #reading: Promise<void> | undefined;
   #load: NodeJS.Timeout | undefined;
@@ -115,19 +136,38 @@ export class Application {
 
   async start(): Promise<void> {
     await Promise.all([this.site.start(), this.standby?.start(), this.#startTargets()]);
+    await this.#addUsers();
     await this.#connect();
     this.#cleanups.push(() => this.#disconnect());
-    const admin = this.client.admin();
+    const create = (name: string, partitions: number, settings: object) =>
+      persist(`the topic ${name}`, () =>
+        this.client.admin().createTopic(name, { partitions, settings, ifNotExists: true }),
+      );
     await Promise.all([
       // The ledger reads this topic, so it must not follow a default that a step shortens.
-      admin.createTopic('effects', { partitions: 1, settings: { retentionMs: -1 } }),
-      ...Object.entries(TOPICS).map(([name, settings]) =>
-        admin.createTopic(name, { partitions: PARTITIONS, settings }),
-      ),
+      create('effects', 1, { retentionMs: -1 }),
+      ...Object.entries(TOPICS).map(([name, settings]) => create(name, PARTITIONS, settings)),
     ]);
+    // The job queue comes from a file at first. The client creates it again after a step has deleted it.
+    const queues = [{ name: 'mails', topics: ['mails'], settings: { ...QUEUE_SETTINGS, jobs: true } }];
+    await this.#setUp(['apply', '-', '--yes'], JSON.stringify({ queues }));
     await this.refreshTopics();
     this.#readEffects().catch(ignore);
     await Promise.all([this.installComponents(this.site), this.reconnect()]);
+  }
+
+  async #addUsers(): Promise<void> {
+    for (const role of ROLES) {
+      const login = this.site.loginOf(role);
+      if (login?.user === role) await this.#setUp(['user', 'add', role, '--admin', '--password-stdin'], login.password);
+    }
+  }
+
+  async #setUp(command: readonly string[], input: string): Promise<void> {
+    await until(`callboard ${command.join(' ')}`, () => this.site.cli(command, input), {
+      // An attempt that has timed out may have taken effect.
+      accept: ({ status, text }) => status === 'done' || /exists/.test(text),
+    });
   }
 
   /** Gives the site the plugins and connectors that it lacks. */
@@ -145,12 +185,23 @@ export class Application {
 
   async #connect(): Promise<void> {
     this.client = await connectTo(this.site);
-    this.#producer = this.client.producer({ onError: ignore });
+    await this.#connectProducer();
+  }
+
+  async #connectProducer(): Promise<void> {
+    this.#sender = await connectTo(this.site, 'producer');
+    this.#producer = this.#sender.producer({ onError: ignore });
     this.#jobs = undefined;
   }
 
-  #disconnect(): Promise<void> {
-    return this.client.close({ signal: AbortSignal.timeout(100) }).catch(ignore);
+  /** A client gives up when its login is refused. */
+  async restartProducer(): Promise<void> {
+    await abandon(this.#sender);
+    await persist('the producer', () => this.#connectProducer());
+  }
+
+  async #disconnect(): Promise<void> {
+    await Promise.all([this.client, this.#sender].map(abandon));
   }
 
   /** Stops the load and all clients. If their site is down, they do not wait for it. */
@@ -211,10 +262,10 @@ export class Application {
   }
 
   /** Returns the message if it was acknowledged. */
-  async send(topic: string, key?: string): Promise<Sent | undefined> {
+  async send(topic: string, key?: string, { delayMs, follows }: Sending = {}): Promise<Sent | undefined> {
     if (!this.topics.has(topic)) return undefined;
-    const message = this.ledger.open(topic, key);
-    const stored = this.#store(message).then(() => (message.isAcknowledged = true));
+    const message = this.ledger.open(topic, key, follows);
+    const stored = this.#store(message, delayMs).then(() => (message.isAcknowledged = true));
     const sending = patiently(stored, SEND_MS_MAX);
     this.#sending.add(sending);
     await sending;
@@ -222,17 +273,17 @@ export class Application {
     return message.isAcknowledged ? message : undefined;
   }
 
-  async #store({ id, topic, key, isSpecial }: Sent): Promise<unknown> {
+  async #store({ id, topic, key, isSpecial }: Sent, givenDelayMs: number | undefined): Promise<unknown> {
     if (topic === 'mails') {
-      this.#jobs ??= this.client.jobs<{ send(data: { id: number }): void }>('mails', {
+      this.#jobs ??= this.#sender.jobs<{ send(data: { id: number }): void }>('mails', {
         settings: QUEUE_SETTINGS,
         onError: ignore,
       });
-      return this.#jobs.add('send', { id });
+      return this.#jobs.add('send', { id }, givenDelayMs === undefined ? {} : { delayMs: givenDelayMs });
     }
-    const message = { topic, key, value: JSON.stringify({ id }) };
-    if (topic === 'reminders') return this.client.schedule(message, { delayMs: isSpecial ? '1d' : 100 });
-    return this.#producer.send(message);
+    const message = { topic, key, value: JSON.stringify({ id }), timestamp: Date.now() - this.producerLagMs };
+    const delayMs = givenDelayMs ?? (topic !== 'reminders' ? undefined : isSpecial ? '1d' : 100);
+    return delayMs === undefined ? this.#producer.send(message) : this.#sender.schedule(message, { delayMs });
   }
 
   /** Writes the definitions of the connectors to the nodes' settings file. */
@@ -256,18 +307,19 @@ export class Application {
     if (this.#clients.has(consumer.name)) this.conditionOf(consumer).stoppedAt = performance.now();
     await patiently(this.#clients.get(consumer.name)?.close(), this.site.isDown ? CLOSE_MS_MAX / 10 : CLOSE_MS_MAX);
     this.#clients.delete(consumer.name);
+    this.#crashed.delete(consumer);
   }
 
-  /** Starts the clients that should run, and restarts those that have lost their queue, session or topic. */
+  /** Starts the clients that should run, and restarts those that have crashed or lost their queue, session or topic. */
   async reconnect(): Promise<void> {
     const reconnections = CONSUMERS.filter((one) => !isComponent(one)).map(async (consumer) => {
       const condition = this.conditionOf(consumer);
       if (condition.holds.has('stopped') || !consumer.sources.every((topic) => this.topics.has(topic))) return;
-      if (condition.isDetached) await this.stopClient(consumer);
+      if (condition.isDetached || this.#crashed.has(consumer)) await this.stopClient(consumer);
       const start = () => this.#startClient(consumer).catch((error) => this.#followHint(consumer, error));
       if (!this.#clients.has(consumer.name)) await persist(`the client ${consumer.name}`, start);
-      // A session or an AMQP queue gets only the messages that are sent while it exists.
-      if (condition.isDetached && ['mqtt', 'amqp'].includes(consumer.kind)) this.ledger.excuse(consumer);
+      // A session, an AMQP queue or a share group gets only the messages that are sent while it has the topic.
+      if (condition.isDetached && ['mqtt', 'amqp', 'share'].includes(consumer.kind)) this.ledger.excuse(consumer);
       if (condition.isDetached && consumer.kind === 'jobs') this.#jobs = undefined;
       condition.isDetached = false;
     });
@@ -285,14 +337,23 @@ export class Application {
 
   async #startClient(consumer: Consumer): Promise<void> {
     const failedOnce = new Set<number>();
-    const client = await startClient(this.site, consumer, (value) => {
+    const condition = this.conditionOf(consumer);
+    const hasCrashed = () => this.#crashed.has(consumer);
+    const handle = (value: unknown): void => {
       const id = (value as { id?: number } | null)?.id ?? -1;
+      if (!hasCrashed() && condition.poison?.id === id && condition.poison.crashesLeft-- > 0)
+        this.#crashed.add(consumer);
+      if (hasCrashed()) throw new Crash();
       const needsRetry = consumer.deadLetters !== undefined && id % 3 === 0 && !failedOnce.has(id);
       failedOnce.add(id);
       if (needsRetry || this.#failsOn(consumer, id)) throw new Error(`cannot handle message ${id}`);
+      const overtaken = this.ledger.overtakenBy(consumer, id);
+      if (overtaken)
+        this.report('out of order', consumer.name, `it got message ${id} before ${overtaken.id}, of the same key`);
       this.ledger.handle(consumer, id);
-    });
-    this.#clients.set(consumer.name, client);
+    };
+    const setup = { handle, hasCrashed, ...(condition.poison && { leaseMs: SHORT_LEASE_MS }) };
+    this.#clients.set(consumer.name, await startClient(this.site, consumer, setup));
   }
 
   #failsOn(consumer: Consumer, id: number): boolean {

@@ -1,11 +1,13 @@
 /** The topics and consumers of the application that the operator's test runs. */
 
-/** The settings of each topic that the load writes to. The job queue `mails` creates its own topic. */
+/** The settings of each topic that the load writes to. */
 export const TOPICS: Readonly<Record<string, Readonly<Record<string, string | boolean>>>> = {
   orders: {},
   payments: {},
   reminders: {},
   mails: {},
+  invoices: {},
+  transfers: {},
   clicks: { keepUnconsumed: true },
   readings: { keepUnconsumed: true },
   events: { keepUnconsumed: true, mqttPrefix: 'events', amqpExchange: 'events' },
@@ -15,7 +17,7 @@ export const PARTITIONS = 2;
 
 export const keepsUnconsumed = (topic: string): boolean => TOPICS[topic]?.keepUnconsumed === true;
 
-export type Kind = 'group' | 'queue' | 'jobs' | 'mqtt' | 'amqp' | 'plugin' | 'actors' | 'connector';
+export type Kind = 'group' | 'queue' | 'jobs' | 'share' | 'mqtt' | 'amqp' | 'plugin' | 'actors' | 'connector';
 
 export interface Consumer {
   readonly name: string;
@@ -29,6 +31,8 @@ export interface Consumer {
   readonly deadLetters?: string;
   /** Otherwise it may repeat the messages that it has not committed. */
   readonly isExactlyOnce?: boolean;
+  /** A queue with `ordered: key`. */
+  readonly isOrdered?: boolean;
 }
 
 export const CONSUMERS: readonly Consumer[] = [
@@ -42,6 +46,8 @@ export const CONSUMERS: readonly Consumer[] = [
     deadLetters: 'shipping',
   },
   { name: 'mails', kind: 'jobs', sources: ['mails'], owns: ['mails.dlq', 'mails.results'], deadLetters: 'mails' },
+  { name: 'postings', kind: 'queue', sources: ['transfers'], owns: [], isOrdered: true },
+  { name: 'printer', kind: 'share', sources: ['invoices'], owns: [] },
   { name: 'meter', kind: 'mqtt', sources: ['events'], owns: [] },
   { name: 'audit', kind: 'amqp', sources: ['events'], owns: [] },
   {
@@ -83,6 +89,13 @@ export const isConnector = ({ kind }: Consumer): boolean => kind === 'connector'
 export const isQueue = ({ kind }: Consumer): boolean => kind === 'queue' || kind === 'jobs';
 /** A component runs inside the broker, and any other consumer is a client. */
 export const isComponent = (consumer: Consumer): boolean => isPlugin(consumer) || isConnector(consumer);
+
+/** Whether the topic's age limit spares the consumer's unfinished messages. By default, groups follow retention. */
+export const retentionWaitsFor = ({ kind }: Consumer, topic: string): boolean =>
+  keepsUnconsumed(topic) || (kind !== 'group' && kind !== 'share');
+
+/** The group `billing` uses kafkajs instead. */
+export const isJavaScriptGroup = ({ kind, name }: Consumer): boolean => kind === 'group' && name !== 'billing';
 
 export const readersOf = (topic: string): Consumer[] => CONSUMERS.filter(({ sources }) => sources.includes(topic));
 export const ownerOf = (topic: string): Consumer | undefined => CONSUMERS.find(({ owns }) => owns.includes(topic));

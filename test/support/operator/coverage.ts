@@ -42,7 +42,6 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
   'They need a remote store, which the application does not use.': ['archive restore', 'POST /archives/{}/restore'],
   'They decide who may connect and act, and touch no message or position. The tests of rights cover them.': [
     ...['acl allow', 'acl assign', 'acl deny', 'acl remove', 'POST /acls', 'DELETE /acls'],
-    ...['ban add', 'ban remove', 'POST /bans', 'DELETE /bans'],
     ...['user add', 'user alter', 'user delete', 'POST /users', 'PATCH /users/{}', 'DELETE /users/{}'],
     ...['POST /login', 'POST /login/oidc', 'POST /login/oidc/token', 'DELETE /login'],
   ],

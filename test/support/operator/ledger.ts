@@ -13,6 +13,8 @@ export interface Sent {
   readonly key: string;
   /** It becomes a dead letter of the consumers that have them, or is delayed until the operator reschedules it. */
   readonly isSpecial: boolean;
+  /** The message of the same key that an ordered queue must deliver first. */
+  readonly follows: Sent | undefined;
   isAcknowledged: boolean;
   /** False once a step may have deleted it from its topic. */
   isStored: boolean;
@@ -44,6 +46,10 @@ export const isOwed = ({ message, handled, due }: Entry): boolean => message.isA
 /** The consumer has never handled it, and should get it without the operator's help. */
 export const isUntouched = (entry: Entry): boolean => isOwed(entry) && entry.handled === 0 && !entry.needsOperator;
 
+/** The id in a message's value or in a job's data; NaN if the load has not sent the message. */
+export const idIn = (value: unknown): number =>
+  Number(/"id":(\d+)/.exec(value instanceof Uint8Array ? Buffer.from(value).toString() : String(value))?.[1]);
+
 const KEYS = 4;
 /** Of the messages of a topic, every one with this period is special. */
 const SPECIAL_PERIOD = 5;
@@ -58,13 +64,13 @@ export class Ledger {
   readonly #accounts = new Map<string, Map<number, Entry>>();
 
   /** Enters a message before it is sent. */
-  open(topic: string, givenKey?: string): Sent {
+  open(topic: string, givenKey?: string, follows?: Sent): Sent {
     const [id, index] = [this.#messages.length, this.#counts.get(topic) ?? 0];
     this.#counts.set(topic, index + 1);
     const isSpecial = givenKey === undefined && index % SPECIAL_PERIOD === 0;
     // A keyed target skips a redriven message if its key has a later version, so such a message has its own key.
     const key = givenKey ?? (isSpecial ? `single-${id}` : `k${index % KEYS}`);
-    const message = { id, topic, key, isSpecial, isAcknowledged: false, isStored: true };
+    const message = { id, topic, key, isSpecial, follows, isAcknowledged: false, isStored: true };
     this.#messages.push(message);
     for (const consumer of readersOf(topic)) {
       const needsOperator = isSpecial && (consumer.deadLetters !== undefined || topic === 'reminders');
@@ -100,6 +106,13 @@ export class Ledger {
     if (isFree) return;
     if (entry.permittedRepeats > 0) entry.permittedRepeats--;
     else entry.forbiddenRepeats++;
+  }
+
+  /** Returns the earlier message that an ordered consumer would pass over if it handled this one now. */
+  overtakenBy(consumer: Consumer, id: number): Sent | undefined {
+    const follows = consumer.isOrdered ? this.#messages[id]?.follows : undefined;
+    const entry = follows && this.entry(consumer, follows.id);
+    return entry && isUntouched(entry) ? follows : undefined;
   }
 
   beginStep(): void {
@@ -146,9 +159,9 @@ export class Ledger {
     }
   }
 
-  /** Notes that the topic may have lost the messages that were sent so far. */
-  forget(topic: string): void {
-    for (const message of this.messagesOf(topic)) message.isStored = false;
+  /** Notes that the topic may have lost these of the messages that were sent so far. */
+  forget(topic: string, select: (message: Sent) => boolean = () => true): void {
+    for (const message of this.messagesOf(topic).filter(select)) message.isStored = false;
   }
 
   #account({ name }: Consumer): Map<number, Entry> {

@@ -41,7 +41,7 @@ async function hasCommittedAll(app: Application, group: string, topics: readonly
 export async function hasNoBacklog(app: Application, consumer: Consumer): Promise<boolean> {
   const { name, kind, group } = consumer;
   if (group !== undefined) return hasCommittedAll(app, group, app.conditionOf(consumer).sources);
-  if (isQueue(consumer)) {
+  if (isQueue(consumer) || kind === 'share') {
     const { ready, leased, delayed } = await app.client.admin().queues.describe(name);
     return ready + leased + delayed === 0;
   }

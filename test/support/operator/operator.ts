@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Admin } from '@platformatic/kafka';
 import type { Application, Hold } from './application.ts';
-import { CONSUMERS, type Consumer, isConnector, readersOf } from './consumers.ts';
+import { CONSUMERS, type Consumer, isConnector, isJavaScriptGroup, readersOf } from './consumers.ts';
 import { checkDeleted, checkDropped, checkReplayed, type Report } from './impact.ts';
-import { ALL, inTopic, type Selection } from './ledger.ts';
+import { ALL, inTopic, isUntouched, type Selection } from './ledger.ts';
 import { configurationOf } from './observe.ts';
 import { OFFSET_RETENTION_MS, type Response, type Site } from './site.ts';
 
@@ -122,14 +122,20 @@ export class Operator {
     this.noteAbsence(consumer);
   }
 
-  /** Offsets expire if their group has no members, or if no definition names their topic. */
+  /**
+   * Offsets expire if their group has no members, or if no definition names their topic. But a JavaScript group keeps
+   * them while it has unread messages that are still stored.
+   */
   noteAbsence(consumer: Consumer, isWeekOver = false): void {
     const condition = this.app.conditionOf(consumer);
     const { holds, sources, absentSince } = condition;
     const isGone = holds.has('removed') || (consumer.kind === 'group' && holds.has('stopped'));
     const unread = consumer.sources.filter((topic) => isGone || !sources.includes(topic));
     const isLong = absentSince !== null && performance.now() - absentSince > OFFSET_RETENTION_MS / 2;
-    if (isLong || (isWeekOver && unread.length > 0)) {
+    const isWaiting: Selection = (entry) =>
+      isUntouched(entry) && entry.message.isStored && entry.message.id < condition.heldFrom;
+    const keepsOffsets = isJavaScriptGroup(consumer) && this.app.ledger.entries(consumer, isWaiting).length > 0;
+    if (!keepsOffsets && (isLong || (isWeekOver && unread.length > 0))) {
       condition.mayLackOffsets = true;
       for (const topic of isLong ? consumer.sources : unread) this.mayRepeat(consumer, inTopic(topic));
     }

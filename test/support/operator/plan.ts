@@ -6,12 +6,15 @@ import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { CONSUMERS, type Consumer, isComponent, isConnector } from './consumers.ts';
 import type { Manner } from './operator.ts';
 import type { Action, Draw } from './steps/action.ts';
+import { BAN_ACTIONS } from './steps/bans.ts';
 import { COMPONENT_ACTIONS } from './steps/components.ts';
 import { CONNECTOR_ACTIONS } from './steps/connectors.ts';
-import { EVENT_ACTIONS, WEEK } from './steps/events.ts';
+import { CRASH } from './steps/crashes.ts';
+import { EVENT_ACTIONS } from './steps/events.ts';
 import { GROUP_ACTIONS } from './steps/groups.ts';
 import { QUEUE_ACTIONS } from './steps/queues.ts';
 import { BESIDE_STANDBY, STANDBY_ACTIONS, SWITCHES } from './steps/standby.ts';
+import { TIME_ACTIONS, WEEK, WEEKS_DOWN } from './steps/time.ts';
 import { TOPIC_ACTIONS } from './steps/topics.ts';
 import { UNDO_ACTIONS } from './steps/undo.ts';
 
@@ -23,6 +26,9 @@ export const ACTIONS: readonly Action[] = [
   ...CONNECTOR_ACTIONS,
   ...UNDO_ACTIONS,
   ...EVENT_ACTIONS,
+  ...TIME_ACTIONS,
+  ...BAN_ACTIONS,
+  CRASH,
   ...STANDBY_ACTIONS,
 ];
 
@@ -37,9 +43,16 @@ export interface Step {
 }
 
 /** These take seconds each. */
-const USES_MAX: Readonly<Record<string, number>> = { 'a week passes': 2, 'a node restarts': 2, 'a node freezes': 1 };
+const USES_MAX: Readonly<Record<string, number>> = {
+  [WEEK.name]: 2,
+  [WEEKS_DOWN.name]: 2,
+  [CRASH.name]: 2,
+  'a node restarts': 2,
+  'a node freezes': 1,
+};
 
 const NEGLECT_STEPS = 5;
+const WAITS = [WEEK, WEEKS_DOWN];
 
 const pickFrom = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
 
@@ -65,7 +78,7 @@ function addNeglect(random: SeededRandom, steps: Step[]): void {
   for (let index = first; index < first + NEGLECT_STEPS; index++) {
     const consumer = pickFrom(random, candidates);
     const lasting = ACTIONS.filter((action) => action.isLasting && action.fits?.(consumer));
-    const action = index < first + NEGLECT_STEPS - 1 ? pickFrom(random, lasting) : WEEK;
+    const action = index < first + NEGLECT_STEPS - 1 ? pickFrom(random, lasting) : pickFrom(random, WAITS);
     steps[index] = stepOf(random, index + 1, action, consumer);
   }
 }
@@ -83,9 +96,10 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
     const isUsable = (action: Action): boolean =>
       (action.fits?.(consumer) ?? true) &&
       steps.filter((step) => step.action === action).length < (USES_MAX[action.name] ?? length);
-    const isTimeToWait = steps.at(-1)?.action.isLasting && isUsable(WEEK) && random.chance(0.3);
+    const wait = pickFrom(random, WAITS);
+    const isTimeToWait = steps.at(-1)?.action.isLasting && isUsable(wait) && random.chance(0.3);
     const drawn = pickAction(random, chosen.filter(isUsable)) ?? pickAction(random, possible.filter(isUsable));
-    const action = isTimeToWait || drawn === undefined ? WEEK : drawn;
+    const action = isTimeToWait || drawn === undefined ? wait : drawn;
     steps.push(stepOf(random, steps.length + 1, action, consumer));
   }
   if (length > NEGLECT_STEPS && random.chance(0.5)) addNeglect(random, steps);

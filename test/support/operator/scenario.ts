@@ -1,8 +1,9 @@
 /** Runs one sequence of steps on new nodes, then resumes and drains everything, and compares the result with the ledger. */
-import { Application, IDLE_KEY } from './application.ts';
-import { ALL_TOPICS, CONSUMERS, type Consumer, consumerNamed, isComponent, isQueue } from './consumers.ts';
+import { Application, IDLE_KEY, KEYS } from './application.ts';
+import { withOwnClock } from './clock.ts';
+import { ALL_TOPICS, CONSUMERS, type Consumer, consumerNamed, isComponent, isConnector, isQueue } from './consumers.ts';
 import { previewDeletions } from './impact.ts';
-import { type Entry, isOwed, isUntouched } from './ledger.ts';
+import { type Entry, idIn, isOwed, isUntouched } from './ledger.ts';
 import { compareActor, hasNoBacklog, settle, statusOf, whileProgressing } from './observe.ts';
 import { Operator, PLAIN } from './operator.ts';
 import { drawOf, type Step } from './plan.ts';
@@ -29,7 +30,6 @@ export interface Result {
 
 /** How long the test waits without any delivery: for a verdict, between two steps, and for the last stragglers. */
 const PATIENCE_MS = { verdict: 30_000, step: 4_000, grace: 2_000 };
-const FRESH_KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
 
 function idsOf(entries: readonly Entry[]): string {
   const ids = entries.map(({ message }) => `${message.topic} ${message.id}`);
@@ -38,7 +38,7 @@ function idsOf(entries: readonly Entry[]): string {
 
 /** Gives every consumer committed offsets, and some dead letters and delayed messages. */
 async function warmUp(app: Application): Promise<void> {
-  const keys = [undefined, IDLE_KEY, ...FRESH_KEYS];
+  const keys = [undefined, IDLE_KEY, ...KEYS];
   await Promise.all(ALL_TOPICS.flatMap((topic) => keys.map((key) => app.send(topic, key))));
   const late = await settle(app, 4 * PATIENCE_MS.verdict);
   if (late.length > 0) throw new Error(`before the first step, ${late.map(({ name }) => name)} did not catch up`);
@@ -75,12 +75,13 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
     await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
     const isSettled = step.manner.mode !== 'busy' && (await quieten());
     app.ledger.beginStep();
-    transcript.push(`# step ${step.number}: ${step.action.name}`);
+    const heading = transcript.push(`# step ${step.number}: ${step.action.name}`) - 1;
     const startedAt = performance.now();
     await step.action.run(new Operator(app, step.manner, transcript, isSettled), drawOf(step));
     await app.refreshTopics();
     new Operator(app, PLAIN, transcript).noteLongStops(startedAt);
     await app.reconnect();
+    transcript[heading] += ` (${((performance.now() - startedAt) / 1_000).toFixed(1)} s)`;
     if (step.consumer === accounts && app.isWorking(accounts) && responsive.includes(accounts)) {
       await quieten();
       if (responsive.includes(accounts)) await compareActor(app, IDLE_KEY);
@@ -116,11 +117,22 @@ async function resumeEverything(operator: Operator): Promise<void> {
 /** A producer may fail once on a topic that was created again. */
 async function sendFresh(app: Application): Promise<void> {
   const sends = ALL_TOPICS.map(async (topic) => {
-    for (const key of FRESH_KEYS)
+    for (const key of KEYS)
       if (!((await app.send(topic, key)) ?? (await app.send(topic, key))))
         return app.report('failed', topic, 'it accepts no fresh message');
   });
   await Promise.all(sends);
+}
+
+/** A keyed connector does not deliver a dead letter whose original is gone, but it must still have that dead letter. */
+async function excuseUndeliverable(app: Application, consumer: Consumer): Promise<void> {
+  if (!isConnector(consumer) || consumer.deadLetters === undefined) return;
+  const letters = await app.client
+    .admin()
+    .deadLetters.list(consumer.deadLetters, { limit: 1_000 })
+    .catch(() => []);
+  const ids = new Set(letters.map(({ message }) => idIn(message.value)));
+  app.ledger.excuse(consumer, ({ message }) => !message.isStored && ids.has(message.id));
 }
 
 /** Waits for the consumer to finish, and reports what it has not done. */
@@ -139,10 +151,12 @@ async function drain(app: Application, consumer: Consumer, firstFreshId: number,
     const text = `fresh messages do not arrive, and it is ${state}: ${problems.join('; ') || 'no problem is shown'}`;
     return app.report(state === 'running' ? 'silent stall' : 'stuck', name, text);
   }
+  await excuseUndeliverable(app, consumer);
   // A message can become a dead letter just after a redrive.
   for (let round = 0; round < 3 && consumer.deadLetters && owed().some((one) => one.needsOperator); round++) {
     await redrive(new Operator(app, PLAIN, transcript), consumer);
     await whileProgressing(app, PATIENCE_MS.step, () => owed().length === 0);
+    await excuseUndeliverable(app, consumer);
   }
   const isReplayOnly = owed().every(({ handled }) => handled > 0);
   await whileProgressing(app, isReplayOnly ? PATIENCE_MS.grace : PATIENCE_MS.verdict / 2, () => owed().length === 0);
@@ -172,7 +186,10 @@ async function finish(app: Application, transcript: string[]): Promise<void> {
   }
 }
 
-export async function runScenario(targets: Targets, layout: Layout, steps: readonly Step[]): Promise<Result> {
+export const runScenario = (targets: Targets, layout: Layout, steps: readonly Step[]): Promise<Result> =>
+  withOwnClock(() => runOnNewNodes(targets, layout, steps));
+
+async function runOnNewNodes(targets: Targets, layout: Layout, steps: readonly Step[]): Promise<Result> {
   const app = new Application(layout, targets);
   const transcript: string[] = [];
   try {

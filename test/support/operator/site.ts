@@ -26,6 +26,10 @@ export interface Response {
   readonly json?: unknown;
 }
 
+/** The application's users. Each has every right, so only a ban stops it. */
+export const ROLES = ['producer', 'consumer'] as const;
+export type Role = (typeof ROLES)[number];
+
 /** The scan for expired offsets runs ten times in this period, and a lower live value counts only from the next scan. */
 export const OFFSET_RETENTION_MS = 30_000;
 
@@ -88,6 +92,11 @@ export class Site {
       this.nodes[index] = await TestNode.start({ shards, flags: flags.map(String) });
     });
     for (const result of await Promise.allSettled(starts)) if (result.status === 'rejected') throw result.reason;
+  }
+
+  /** Without accounts there is no login. With a standby, everything runs as the administrator, whom both sites know. */
+  loginOf(role: Role): Site['login'] {
+    return this.login && !this.layout.hasStandby ? { user: role, password: PASSWORD } : this.login;
   }
 
   async kill(): Promise<void> {

@@ -4,6 +4,7 @@ export interface Violation {
   readonly kind:
     | 'missing'
     | 'repeated'
+    | 'out of order'
     | 'not replayed'
     | 'wrong state'
     | 'silent stall'

@@ -1,7 +1,10 @@
 /** The operator's test cannot go stale, and its plans, ledger and shrinking work as it assumes. */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
 import test from 'ava';
 import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
 import { routeSurface } from '../../../bin/tools/surface/routes.ts';
+import { advanceClock, DAY_MS, withOwnClock } from '../../support/operator/clock.ts';
 import { consumerNamed } from '../../support/operator/consumers.ts';
 import { EXEMPT, READ_ONLY } from '../../support/operator/coverage.ts';
 import { isOwed, Ledger } from '../../support/operator/ledger.ts';
@@ -66,6 +69,26 @@ test('the ledger forbids a repeat of a committed message, unless a step has perm
   commit();
   handle();
   t.deepEqual(forbidden(), [1, 3]);
+});
+
+test('the ledger notices when an ordered queue passes over a message that it still owes', (t) => {
+  const [ledger, postings] = [new Ledger(), consumerNamed('postings')];
+  const first = Object.assign(ledger.open('transfers', 'key'), { isAcknowledged: true });
+  const second = ledger.open('transfers', 'key', first);
+  t.is(ledger.overtakenBy(postings, second.id), first);
+  ledger.handle(postings, first.id);
+  t.is(ledger.overtakenBy(postings, second.id), undefined);
+});
+
+test("a seed's clock advances for that seed and its nodes, and not for a seed beside it", async (t) => {
+  const daysAhead = (time: number) => Math.round((time - performance.timeOrigin) / DAY_MS);
+  const runSeed = async (days: number) => {
+    const env = { ...process.env, ...advanceClock(days * DAY_MS) };
+    const { stdout } = await promisify(execFile)(process.execPath, ['--print', 'String(Date.now())'], { env });
+    return [Date.now(), Number(stdout)].map(daysAhead);
+  };
+  const [one, other] = await Promise.all([8, 30].map((days) => withOwnClock(() => runSeed(days))));
+  t.deepEqual({ one, other, outside: daysAhead(Date.now()) }, { one: [8, 8], other: [30, 30], outside: 0 });
 });
 
 test('shrinking keeps only the steps that the failure needs, and stops when its time is over', async (t) => {

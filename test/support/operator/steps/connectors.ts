@@ -1,14 +1,13 @@
 /** Steps on connectors and their targets: replays, a message that blocks a partition, and a database that changes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../until.ts';
+import { KEYS } from '../application.ts';
 import { type Consumer, consumerNamed, isConnector } from '../consumers.ts';
 import { settle } from '../observe.ts';
 import type { Operator } from '../operator.ts';
 import type { Action } from './action.ts';
 
 const isDatabase = ({ name }: Consumer): boolean => name === 'db';
-/** They reach every partition. */
-const KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
 
 /**
  * A target that is down accepts the connection and closes it, so any message can be set aside. A redrive then skips

@@ -1,33 +1,19 @@
-/** Steps that happen to the application: restarts, outages, moves of partitions and the passing of time. */
+/** Steps that happen to the application: restarts, outages and moves of partitions. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
-import {
-  CONSUMERS,
-  type Consumer,
-  consumerNamed,
-  isComponent,
-  isConnector,
-  keepsUnconsumed,
-  readersOf,
-  TOPICS,
-} from '../consumers.ts';
-import { isUntouched } from '../ledger.ts';
-import { statusOf, whileProgressing } from '../observe.ts';
+import { KEYS } from '../application.ts';
+import { CONSUMERS, type Consumer, consumerNamed, isComponent, isConnector, isJavaScriptGroup } from '../consumers.ts';
 import type { Operator } from '../operator.ts';
-import { FAILURE_TIMEOUT_MS, OFFSET_RETENTION_MS } from '../site.ts';
+import { FAILURE_TIMEOUT_MS } from '../site.ts';
 import type { Action } from './action.ts';
-import { alterTopic, retentionApplied } from './topics.ts';
-
-/** Stands for the default retention of offsets and of records. */
-const SHORT_RETENTION_MS = 1_000;
-/** Enough for the next scan for expired offsets, their retention, and the deletion of records that they have held. */
-const WEEK_MS = OFFSET_RETENTION_MS / 10 + 3.5 * SHORT_RETENTION_MS;
-const DELETION_MS_MAX = 15_000;
 
 export async function setStopped(operator: Operator, client: Consumer, isStopped: boolean): Promise<void> {
   operator.note(`${isStopped ? 'stop' : 'start'} the client ${client.name}`);
   if (isStopped) await operator.app.stopClient(client);
+  // With unread messages from the start of its absence, the group's offsets have no moment at which they may expire.
+  if (isStopped && isJavaScriptGroup(client))
+    await Promise.all(client.sources.flatMap((topic) => KEYS.map((key) => operator.app.send(topic, key))));
   operator.setHold(client, 'stopped', isStopped);
 }
 
@@ -40,58 +26,12 @@ export function setUnreachable(operator: Operator, connector: Consumer, refuseAf
   operator.setHold(connector, 'unreachable', refuseAfterMs !== null);
 }
 
-/** Retention must free a topic unless a consumer that still reads it is behind. */
-async function checkRetention(operator: Operator, topic: string, ends: readonly number[]): Promise<void> {
-  const { app } = operator;
-  const mayHold = (reader: Consumer): boolean => {
-    const { sources, holds, mayRefuseToRun } = app.conditionOf(reader);
-    return holds.has('removed') || (sources.includes(topic) && (!app.isWorking(reader) || mayRefuseToRun));
-  };
-  if (readersOf(topic).some(mayHold)) return;
-  const isFreed = async () =>
-    (await app.client.admin().offsets(topic, 'begin')).every(({ offset }, index) => offset >= (ends[index] ?? 0));
-  await app.pauseLoad();
-  if (!(await whileProgressing(app, DELETION_MS_MAX, isFreed)))
-    app.report('retention held', topic, 'it keeps records that are a week old, although no consumer needs them');
-}
-
-async function passWeek(operator: Operator): Promise<void> {
-  const { app } = operator;
-  const topics = Object.keys(TOPICS).filter((topic) => keepsUnconsumed(topic) && app.topics.has(topic));
-  const ends = await Promise.all(topics.map((topic) => app.client.admin().offsets(topic, 'end')));
-  const waiting = CONSUMERS.filter((one) => {
-    const { holds, sources } = app.conditionOf(one);
-    const owed = app.ledger.entries(one, isUntouched);
-    return holds.size === 1 && holds.has('unreachable') && owed.some(({ message }) => sources.includes(message.topic));
-  });
-  await operator.run({ cli: `config set groups.offsetRetentionMs ${SHORT_RETENTION_MS}` });
-  for (const topic of topics) await alterTopic(operator, topic, { retentionMs: SHORT_RETENTION_MS });
-  operator.note(`wait ${WEEK_MS / 1_000} s, which stand for more than a week`);
-  await sleep(WEEK_MS);
-  for (const [index, topic] of topics.entries())
-    await checkRetention(operator, topic, ends[index]?.map(({ offset }) => offset) ?? []);
-  for (const connector of waiting) {
-    const isHonest = async () => (await statusOf(app, connector)).state !== 'running';
-    await until(isHonest, { retryErrors: true }).catch(() =>
-      app.report(
-        'silent stall',
-        connector.name,
-        'it calls itself running, although its target has been down for a week',
-      ),
-    );
-  }
-  await operator.run({ cli: 'config unset groups.offsetRetentionMs' });
-  for (const topic of topics) await alterTopic(operator, topic, { retentionMs: '7d' });
-  for (const consumer of CONSUMERS) operator.noteAbsence(consumer, true);
-  for (const topic of topics) retentionApplied(operator, topic);
-}
-
 /** Queues and sessions show a message as finished before that is on disk. */
-function mayRepeatUnsaved(operator: Operator): void {
+export function mayRepeatUnsaved(operator: Operator): void {
   for (const consumer of CONSUMERS) if (consumer.group === undefined) operator.mayRepeat(consumer);
 }
 
-const untilInSync = (node: TestNode) =>
+export const untilInSync = (node: TestNode) =>
   until('replicas in sync', async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok);
 
 export async function restartNode(operator: Operator, node: TestNode, isKilled: boolean): Promise<void> {
@@ -105,10 +45,7 @@ export async function restartNode(operator: Operator, node: TestNode, isKilled: 
   if (isKilled) mayRepeatUnsaved(operator);
 }
 
-export const WEEK: Action = { name: 'a week passes', covers: [], run: (operator) => passWeek(operator.plainly) };
-
 export const EVENT_ACTIONS: readonly Action[] = [
-  WEEK,
   {
     name: 'a client stops or starts',
     isLasting: true,

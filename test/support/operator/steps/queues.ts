@@ -1,6 +1,6 @@
 /** Steps on queues, jobs, dead letters, delayed messages, MQTT sessions and AMQP queues. */
 import { type Consumer, isQueue } from '../consumers.ts';
-import type { Selection } from '../ledger.ts';
+import { idIn, type Selection } from '../ledger.ts';
 import type { Operator } from '../operator.ts';
 import type { Action } from './action.ts';
 
@@ -9,9 +9,7 @@ const isSpecial: Selection = ({ needsOperator }) => needsOperator;
 
 /** Selects the message whose value or job data is given. */
 function withValue(value: unknown): Selection {
-  const id = Number(
-    /"id":(\d+)/.exec(value instanceof Uint8Array ? Buffer.from(value).toString() : String(value))?.[1],
-  );
+  const id = idIn(value);
   return ({ message }) => message.id === id;
 }
 

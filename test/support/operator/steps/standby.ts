@@ -244,7 +244,7 @@ async function rehearse(operator: Operator, draw: Draw): Promise<void> {
   await insist(operator, mirrorForms(standby, 'promote', ['--trial'], { trial: true }));
   operator.note('the clients of the rehearsal take every message at the standby, and do nothing with it');
   const starts = CONSUMERS.filter((one) => !isComponent(one)).map((one) =>
-    until(`the rehearsal of ${one.name}`, () => startClient(standby, one, ignore), { retryErrors: true }),
+    until(`the rehearsal of ${one.name}`, () => startClient(standby, one, { handle: ignore }), { retryErrors: true }),
   );
   const clients = await Promise.all(starts);
   await writeStrays(operator, standby);

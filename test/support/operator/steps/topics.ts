@@ -1,9 +1,8 @@
 /** Steps on topics, their retention and their backups. */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { IDLE_KEY } from '../application.ts';
+import { IDLE_KEY, KEYS } from '../application.ts';
 import {
-  CONSUMERS,
   type Consumer,
   consumerNamed,
   isComponent,
@@ -13,11 +12,14 @@ import {
   ownerOf,
   PARTITIONS,
   readersOf,
+  retentionWaitsFor,
   TOPICS,
 } from '../consumers.ts';
-import { inTopic, type Selection } from '../ledger.ts';
+import { inTopic, type Selection, type Sent } from '../ledger.ts';
 import type { Operator } from '../operator.ts';
 import type { Action } from './action.ts';
+
+const MESSAGES_PER_KEY = 3;
 
 const setFlags = (settings: object): string[] =>
   Object.entries(settings).flatMap(([name, value]) => ['--set', `${name}=${value}`]);
@@ -41,31 +43,47 @@ function tamperedWith(operator: Operator, topic: string): void {
   else operator.mayDrop(owner);
 }
 
-/** A keyed connector does not deliver a redriven message whose original is gone. */
-function originalsDeleted(operator: Operator, topic: string): void {
-  const { ledger } = operator.app;
-  ledger.forget(topic);
-  ledger.excuse(consumerNamed('hook'), ({ needsOperator, message }) => needsOperator && !message.isStored);
-}
-
 function recordsDeleted(operator: Operator, topic: string, isReported = false): void {
   if (isReported && topic in TOPICS) operator.empties(topic);
-  originalsDeleted(operator, topic);
+  operator.app.ledger.forget(topic);
   for (const reader of readersOf(topic)) operator.mayDrop(reader, inTopic(topic));
   tamperedWith(operator, topic);
 }
 
-/** Retention spares the messages of a topic with `keepUnconsumed` for every consumer that has a position in it. */
-export function retentionApplied(operator: Operator, topic: string): void {
-  const { app } = operator;
-  if (/\.(state|repartition|inbox|control)/.test(topic)) return;
-  if (keepsUnconsumed(topic)) originalsDeleted(operator, topic);
-  else recordsDeleted(operator, topic);
+/** Whether an age limit must spare the consumer's unfinished messages. It waits only for a consumer with a position. */
+export function holdsRecords({ app }: Operator, reader: Consumer, topic: string): boolean {
+  const { mayLackOffsets, isDetached, holds, sources } = app.conditionOf(reader);
+  const isDefined = !holds.has('removed') && sources.includes(topic);
+  return retentionWaitsFor(reader, topic) && !mayLackOffsets && !isDetached && (isDefined || keepsUnconsumed(topic));
+}
+
+/**
+ * The selected messages have passed the topic's age limit. That costs the owner of a topic nothing: neither its state,
+ * nor its retries, nor its unresolved dead letters.
+ */
+export function retentionApplied(operator: Operator, topic: string, isOld = (_message: Sent) => true): void {
+  operator.app.ledger.forget(topic, isOld);
   for (const reader of readersOf(topic)) {
     operator.noteAbsence(reader);
-    const { mayLackOffsets, isDetached } = app.conditionOf(reader);
-    if (mayLackOffsets || isDetached) operator.mayDrop(reader, inTopic(topic));
+    if (!holdsRecords(operator, reader, topic))
+      operator.mayDrop(reader, ({ message }) => message.topic === topic && isOld(message));
   }
+}
+
+/** The last command has made all of the topic's records too old, and must have said whose messages that drops. */
+function checkExpiry(operator: Operator, topic: string): void {
+  const readers = readersOf(topic);
+  if (!readers.some((reader) => retentionWaitsFor(reader, topic))) operator.empties(topic);
+  for (const reader of readers) if (holdsRecords(operator, reader, topic)) operator.drops(reader, () => false);
+}
+
+/** Sends a few messages of each key, each after the acknowledgement of the one before. */
+async function sendInOrder({ app }: Operator, topic: string, lastByKey: Map<string, Sent | undefined>): Promise<void> {
+  const sendTo = async (key: string) => {
+    for (let count = 0; count < MESSAGES_PER_KEY; count++)
+      lastByKey.set(key, await app.send(topic, key, { follows: lastByKey.get(key) }));
+  };
+  if (topic in TOPICS) await Promise.all(KEYS.map(sendTo));
 }
 
 export const alterTopic = (operator: Operator, topic: string, settings: object, hasPreview = false) =>
@@ -194,9 +212,13 @@ export const TOPIC_ACTIONS: readonly Action[] = [
   {
     name: 'add a partition',
     covers: ['topic alter', 'PATCH /topics/{}'],
-    weight: 2,
-    async run(operator, { topic }) {
+    weight: 3,
+    async run(operator, { consumer, topic, pick }) {
       const { app } = operator;
+      // The keys move to other partitions, while the consumer may still have their earlier messages to handle.
+      const lastByKey = new Map<string, Sent | undefined>();
+      if (pick(true, true, false)) await app.stopClient(consumer);
+      await sendInOrder(operator, topic, lastByKey);
       const partitions = (app.topics.get(topic) ?? PARTITIONS) + 1;
       const isDone = await operator.run({
         cli: `topic alter ${topic} --partitions ${partitions}`,
@@ -207,6 +229,10 @@ export const TOPIC_ACTIONS: readonly Action[] = [
         ],
       });
       if (!isDone) return;
+      // A new producer knows the new partition at once.
+      await app.pauseLoad();
+      await app.restartProducer();
+      await sendInOrder(operator, topic, lastByKey);
       // kafkajs looks for new partitions only every five minutes.
       if (topic === 'orders') await app.stopClient(consumerNamed('billing'));
       // The manual offers more partitions for a store to an operator who accepts its loss.
@@ -228,13 +254,12 @@ export const TOPIC_ACTIONS: readonly Action[] = [
           })
         : await alterTopic(operator, topic, { retentionMs: 7 }, true);
       if (!isDone) return;
-      if (!isDefault && topic in TOPICS && !keepsUnconsumed(topic)) operator.empties(topic);
+      if (!isDefault && topic in TOPICS && !keepsUnconsumed(topic)) checkExpiry(operator, topic);
       await sleep(1_200);
       if (isDefault) await operator.run({ cli: `config unset ${key}`, api: ['DELETE', `/settings/${key}`] });
       else await alterTopic(operator.plainly, topic, { retentionMs: '7d' });
       await sleep(200);
-      const all = [...Object.keys(TOPICS), ...CONSUMERS.flatMap(({ owns }) => owns)];
-      for (const one of isDefault ? all : [topic]) retentionApplied(operator, one);
+      for (const one of isDefault ? Object.keys(TOPICS) : [topic]) retentionApplied(operator, one);
     },
   },
   {

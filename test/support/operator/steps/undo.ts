@@ -3,14 +3,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Impact } from '../../../../src/model/impact.ts';
 import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
-import { ALL_TOPICS, type Consumer, isComponent, isQueue, readersOf, TOPICS } from '../consumers.ts';
+import { ALL_TOPICS, type Consumer, isComponent, isQueue, readersOf } from '../consumers.ts';
 import { inTopic } from '../ledger.ts';
 import type { Forms, Operator } from '../operator.ts';
 import type { Action, Draw } from './action.ts';
 import { restartNode } from './events.ts';
 import { offsetsDeleted } from './groups.ts';
 import { queueDeleted } from './queues.ts';
-import { createTopic, retentionApplied, topicDeleted } from './topics.ts';
+import { createTopic, holdsRecords, retentionApplied, topicDeleted } from './topics.ts';
 
 interface Mistake {
   readonly forms: Forms;
@@ -48,7 +48,7 @@ async function followNotes(operator: Operator, { effects, notes }: Impact, topic
       const isNamed = effects.some(({ name, dropped }) => dropped > 0 && [reader.name, ''].includes(name));
       if (cli !== undefined) await operator.app.stopClient(reader);
       if (cli !== undefined && (await operator.plainly.run({ cli }))) operator.mayRepeat(reader, inTopic(topic));
-      else if (isNamed) operator.mayDrop(reader, inTopic(topic));
+      else if (isNamed && !holdsRecords(operator, reader, topic)) operator.mayDrop(reader, inTopic(topic));
     }
 }
 
@@ -149,8 +149,7 @@ export const UNDO_ACTIONS: readonly Action[] = [
           await operator.plainly.run({
             cli: isDefault ? `config unset ${key}` : `topic alter ${topic} --set retentionMs=7d`,
           });
-          for (const one of isDefault ? [...operator.app.topics.keys(), ...Object.keys(TOPICS)] : [topic])
-            retentionApplied(operator, one);
+          for (const one of topics) retentionApplied(operator, one);
         },
       });
       if (impact !== undefined) await followNotes(operator, impact, topics);
