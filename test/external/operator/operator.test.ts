@@ -7,7 +7,8 @@ import { needs } from '../../support/optional.ts';
 import { shardsOr } from '../../support/shards.ts';
 
 const test = needs('postgres', 'mosquitto');
-const SEED = 17;
+/** Its first ten steps crash a worker, add partitions, make the producer's clock late and let weeks pass. */
+const SEED = 514;
 const STEPS = sized(10, 40);
 
 test("no message is lost or repeated beyond what an operator's commands allow", async (t) => {

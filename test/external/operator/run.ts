@@ -5,6 +5,9 @@
  * that step to drop or repeat. A refusal or a dry run allows nothing, and the numbers that a dry run reports must agree
  * with the ledger.
  *
+ * Some steps let weeks pass, ban a user, add a partition or crash a consumer. None of that is a limit or a command that
+ * a user chose, so the only losses allowed are those that Kafka's groups and share groups have too.
+ *
  * Some steps make a mistake and undo it, with a crash, a restart or a full disk in between. They are allowed no loss,
  * unless the entry was given up or forgotten.
  *

@@ -28,6 +28,8 @@ const WEEK_MS = OFFSET_RETENTION_MS / 10 + 3.5 * SHORT_RETENTION_MS;
 const DELETION_MS_MAX = 15_000;
 /** A partition asks the consumers' coordinators before it deletes, and pauses for 500 ms between such rounds. */
 const RETENTION_ROUND_MS = 700;
+/** Patience counts only the pauses between polls, and a poll that hurries retention takes a round. */
+const HURRIED_PATIENCE_MS = 2_000;
 /** More than the default retention. */
 const CLOCK_LAG_MS = 8 * DAY_MS;
 
@@ -52,7 +54,7 @@ async function checkRetention(app: Application, ends: Ends, hurry?: () => Promis
       ({ offset }, index) => offset >= (ends.get(topic)?.[index] ?? 0),
     );
   await app.pauseLoad();
-  await whileProgressing(app, hurry ? DELETION_MS_MAX / 8 : DELETION_MS_MAX, async () => {
+  await whileProgressing(app, hurry ? HURRIED_PATIENCE_MS : DELETION_MS_MAX, async () => {
     await hurry?.();
     for (const topic of held) if (await isFreed(topic)) held.delete(topic);
     return held.size === 0;
