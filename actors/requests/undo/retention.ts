@@ -99,7 +99,7 @@ function* noteLaterExpiry(
     const later = Math.min(lengthOf(own), lengthOf(spans) - entry.messages);
     for (const consumer of survey.shown((yield* survey.backlogs([topic], own, true)).dependents)) {
       if (consumer.unconsumed >= later || named.some((one) => isSame(one, consumer))) continue;
-      const command = rewindCommand(context, consumer, topic, String(Math.floor(entry.at)));
+      const command = rewindCommand(context, consumer, topic);
       const way = command === null ? 'They can be read from the topic.' : `To be sure, run ${command}.`;
       survey.note(`Of those, ${consumerText(consumer)} may have skipped some. ${way}`);
     }
@@ -116,7 +116,7 @@ function* adviceFor(
   const skipped = `Meanwhile, ${consumerText(consumer)} skipped ${messagesText(consumer.unconsumed)}.`;
   const commands: string[] = [];
   for (const topic of topics.length > COMMAND_TOPICS_MAX ? [] : topics) {
-    const command = rewindCommand(context, consumer, topic, 'beginning');
+    const command = rewindCommand(context, consumer, topic);
     if (command === null) break;
     const own = spans.filter((span) => span.topic === topic.id);
     const { dependents } = yield* survey.backlogs([topic], own, true);
@@ -127,16 +127,11 @@ function* adviceFor(
     : `${skipped} To get them, and the others again, run ${commands.join(' and ')}.`;
 }
 
-/** Null for a consumer that has no offsets to rewind. */
-function rewindCommand(
-  { metadata }: RequestContext,
-  { kind, name }: Dependent,
-  topic: Topic,
-  to: string,
-): string | null {
+/** Null for a consumer that has no offsets to rewind. A time would move it forward in the partitions in which it is behind. */
+function rewindCommand({ metadata }: RequestContext, { kind, name }: Dependent, topic: Topic): string | null {
   if (name === '') return null;
-  if (kind === 'connector') return `"callboard connector replay ${name} --topic ${topic.name} --from ${to}"`;
+  if (kind === 'connector') return `"callboard connector replay ${name} --topic ${topic.name} --from beginning"`;
   const hasOffsets =
     kind === 'group' || (kind === 'queue' && definitionOf(metadata.documents, name).kind === 'partition');
-  return hasOffsets ? `"callboard ${kind} reset ${shellWord(name)} --topic ${topic.name} --to ${to}"` : null;
+  return hasOffsets ? `"callboard ${kind} reset ${shellWord(name)} --topic ${topic.name} --to beginning"` : null;
 }

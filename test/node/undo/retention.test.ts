@@ -113,7 +113,7 @@ test('a consumer that may have missed a later record is named, with the command 
   const { text } = await run(undoOf(mistake));
   t.notRegex(text, /stopped/);
   await run(/"callboard (group reset running [^"]+)"/.exec(text)?.[1] ?? text);
-  t.like((await admin.describeGroup('running')).partitions, [{ committed: 3 }]);
+  t.like((await admin.describeGroup('running')).partitions, [{ committed: 0 }]);
 });
 
 test('a default is undone for all topics that follow it, also for one that was created meanwhile', async (t) => {
