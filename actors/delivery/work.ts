@@ -65,19 +65,19 @@ export function needsOf(
   const topic = identity === null ? undefined : metadata.topic(identity.topic)?.name;
   const deadLetters = topic === undefined ? undefined : deadLettersIn(metadata.documents, topic);
   // The queue that tracks the resolved dead letters is named like their topic.
-  const named = (holder: Holder): Holder =>
-    deadLetters && holder.kind === 'queue' && holder.name === topic ? deadLetters : holder;
   const started = new Set(answers.flatMap((answer) => answer.started ?? []));
   const readers = new Set([
     ...answers.flatMap((answer) => answer.readers ?? []),
     ...(deadLetters && topic ? [topic] : []),
   ]);
-  const unstarted = [...readers].filter((name) => !started.has(name)).map((name) => named({ kind: 'queue', name }));
+  const unstarted = [...readers]
+    .filter((name) => !started.has(name))
+    .map((name): Holder => (name === topic && deadLetters) || { kind: 'queue', name });
   // A metadata cache that is restarting knows no topic.
   const keepsAll = unstarted.length > 0 || (identity !== null && !metadata.loaded);
   return {
     lowest: keepsAll ? 0 : Math.min(end, ...answers.map(({ lowest }) => lowest)),
-    holders: [...unstarted, ...answers.flatMap(({ holders = [] }) => holders.map(named))],
+    holders: [...unstarted, ...answers.flatMap(({ holders = [] }) => holders)],
     unstarted,
   };
 }

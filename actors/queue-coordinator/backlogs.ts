@@ -17,10 +17,10 @@ import {
   type OffsetSpan,
 } from '../../src/model/dependents.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import { isShareGroup } from '../../src/model/holders.ts';
+import { deadLettersIn, type Holder, isShareGroup, tracksDeadLetters } from '../../src/model/holders.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import { hasOutcomeName, listsResults } from '../../src/model/kept-jobs.ts';
-import { deadLetterTopicOf, definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
+import { listsResults } from '../../src/model/kept-jobs.ts';
+import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
@@ -37,6 +37,15 @@ const RETAINED_QUEUE = { name: 'retained', extension: MQTT_EXTENSION, scope: RET
 /** Share groups and RocketMQ's POP groups are queues too, but their users expect retention to apply. */
 export const followsRetention = ({ client }: Queues, { ref, settings, extension }: Queue): boolean =>
   extension === undefined && (isPopQueue(ref, settings) || isShareGroup(client.metadata.documents, ref.name));
+
+/** @param topic the name of a topic that the queue reads. */
+export function holderOf({ client }: Queues, queue: Queue, topic = ''): Holder {
+  const { documents } = client.metadata;
+  if (queue.extension === MQTT_EXTENSION) return { kind: 'mqtt session', name: '' };
+  if (queue.extension !== undefined) return { kind: 'amqp queue', name: queue.ref.name };
+  if (!tracksDeadLetters(documents, queue, topic)) return { kind: 'queue', name: queue.ref.name };
+  return deadLettersIn(documents, topic) ?? { kind: 'dead letters', name: topic };
+}
 
 /** How many messages of a span a queue has not finished. */
 export const unfinishedIn = (engine: Queues, queue: Queue, span: OffsetSpan): number =>
@@ -184,11 +193,8 @@ class BacklogCount {
     }
     const topic = this.#names.get(ref.topic);
     if (topic === undefined || listsResults(this.#engine.client.metadata.documents, ref, topic)) return null;
-    const suffix = deadLetterTopicOf('');
     const unconsumed = this.count(queue);
-    return hasOutcomeName(ref, topic) && topic.endsWith(suffix)
-      ? { kind: 'dead letters', name: topic.slice(0, -suffix.length), unconsumed }
-      : { kind: 'queue', name: ref.name, unconsumed };
+    return { ...holderOf(this.#engine, queue, topic), unconsumed };
   }
 
   count({ window, extension, id }: Queue): number {

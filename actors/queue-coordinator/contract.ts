@@ -91,6 +91,8 @@ export interface RetentionQuery {
   /** Retention would delete the `expiredBytes` below this offset. */
   readonly before: number;
   readonly expiredBytes: number;
+  /** For the first segments below `before`: their end, and the age in ms that all records up to there have. */
+  readonly ages?: readonly (readonly [end: number, ageMs: number])[];
   /** Records below this offset must go even if they are unconsumed. */
   readonly dropBefore: number;
   /** `dropBefore` does not apply to native queues and components. Earlier releases ignore it. */

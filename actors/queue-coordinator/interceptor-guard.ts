@@ -140,10 +140,13 @@ export class InterceptorGuard {
         ? originsOf(copy).some(({ topic }) => bypassed.every((patterns) => matchesTopic(patterns, topic)))
         : this.#haveSeenOriginal(bypassed, user, copy, waiter);
     if (isSeen !== false) return isSeen ? null : UNDECIDED;
-    return fault(
-      'TOPIC_DENIED',
-      `moving this message from ${from} to ${to} could bypass an interceptor; publish it to ${to} instead`,
-    );
+    return {
+      ...fault(
+        'TOPIC_DENIED',
+        `moving this message from ${from} to ${to} could bypass an interceptor; publish it to ${to} instead`,
+      ),
+      hint: 'A publish passes the interceptor. No right allows this move.',
+    };
   }
 
   /** The headers with which an AMQP dead letter can return to its topic, as in a retry loop. */

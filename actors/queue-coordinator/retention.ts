@@ -19,9 +19,8 @@ import { isPopQueue } from '../../src/model/named-queue.ts';
 import { coordinatorOfPartition, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
-import { MQTT_EXTENSION } from '../mqtt/contract.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
-import { followsRetention, unfinishedIn } from './backlogs.ts';
+import { followsRetention, holderOf, unfinishedIn } from './backlogs.ts';
 import type { RetentionAnswer, RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { HeldRecords } from './held-records.ts';
@@ -34,10 +33,17 @@ const LOADED_PAGES_MAX = 16;
 const isRelocatable = ({ window, settings }: Queue, log: LogRange['log']): boolean =>
   (window.backlog.indexed && !settings.jobs) || log === RELOCATION_LOG;
 
-const holderOf = ({ extension, ref }: Queue): Holder =>
-  extension === MQTT_EXTENSION
-    ? { kind: 'mqtt session', name: '' }
-    : { kind: extension === undefined ? 'queue' : 'amqp queue', name: ref.name };
+/**
+ * A partition queue expires a message only when it is about to deliver it. Without a worker, its time to live must still let
+ * the records go. Returns the offset below which it would discard all messages.
+ */
+function outlivedTo({ settings, window }: Queue, { ages = [] }: RetentionQuery): number {
+  const { messageTtlMs, deadLetterTopic, deadLetterExpired } = settings;
+  const { leased, parked, dead } = window.counts;
+  const discards = messageTtlMs >= 0 && (deadLetterTopic === '' || !deadLetterExpired);
+  if (!discards || window.backlog.indexed || leased + parked + dead > 0) return 0;
+  return ages.findLast(([, ageMs]) => ageMs > messageTtlMs)?.[0] ?? 0;
+}
 
 export class Retention {
   readonly #engine: Engine;
@@ -84,6 +90,7 @@ export class Retention {
         pages.refreshStale();
         queue.wake();
       }
+      usage.lowest = Math.max(usage.lowest, outlivedTo(queue, query));
       // A deleted queue would also get the records that have arrived since.
       for (const [id, offsets] of queue.kept?.topics ?? [])
         if (id === topic?.id) usage.lowest = Math.min(usage.lowest, offsets[topic.partitions.indexOf(log)] ?? 0);
@@ -101,7 +108,8 @@ export class Retention {
       else if (usage.lowest < dropBefore && queue.remains === undefined)
         this.#evict(queue, { log, before: dropBefore });
       lowest = Math.min(lowest, usage.lowest);
-      if (usage.lowest < before && !queue.kept && holders.length < HOLDERS_MAX) holders.push(holderOf(queue));
+      if (usage.lowest < before && !queue.kept && holders.length < HOLDERS_MAX)
+        holders.push(holderOf(this.#engine, queue, topic?.name));
       if (
         usage.lowest < counted &&
         !queue.kept &&

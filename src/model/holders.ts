@@ -3,13 +3,15 @@
  * for work: for queues, for plugins, connectors and keyed actors, and for unresolved dead letters. Consumer groups, share
  * groups and RocketMQ's groups follow retention.
  */
+
 import { componentsOf, groupOfPlugin, stopCommandOf } from './components.ts';
 import { namesOfConnector } from './connectors.ts';
 import type { ConsumerKind } from './impact.ts';
 import { consumerText } from './impact-text.ts';
 import type { Documents } from './metadata/documents.ts';
-import { deadLetterTopicOf, definitionOf, QUEUE_DOCUMENTS } from './named-queue.ts';
+import { deadLetterTopicOf, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from './named-queue.ts';
 import { printable } from './printable.ts';
+import type { QueueRef, QueueSettings } from './queue.ts';
 
 /** A consumer that needs a partition's records. For dead letters, the name is that of their queue or group. */
 export interface Holder {
@@ -24,9 +26,11 @@ const SUFFIX = deadLetterTopicOf('');
 
 const known = new WeakMap<Documents, { readonly version: string; readonly owners: ReadonlyMap<string, string> }>();
 
-/** By topic: a queue, or the group of a component, whose dead letters it holds. */
+/** By topic: the name under which its dead letters are listed, which is that of a queue, a component's group or the topic. */
 export function deadLetterOwners(documents: Documents): ReadonlyMap<string, string> {
-  const components = componentsOf(documents).all.map(({ deadLetterTopic, group }) => [deadLetterTopic, group] as const);
+  const components = componentsOf(documents).all.map(
+    ({ deadLetterTopic: topic, group }) => [topic, hasOwnName(topic) ? topic : group] as const,
+  );
   const version = `${documents.version(QUEUE_DOCUMENTS)} ${components}`;
   const cached = known.get(documents);
   if (cached?.version === version) return cached.owners;
@@ -39,11 +43,25 @@ export function deadLetterOwners(documents: Documents): ReadonlyMap<string, stri
   return owners;
 }
 
+/** Whether a dead-letter topic is known as such only through the definition of its queue or component. */
+export const hasOwnName = (topic: string): boolean => topic !== '' && !topic.endsWith(SUFFIX);
+
 /** Undefined if the topic holds no dead letters. Those of a group or of a deleted queue are known by the topic's name. */
 export function deadLettersIn(documents: Documents, topic: string): Holder | undefined {
   const name = deadLetterOwners(documents).get(topic) ?? (topic.endsWith(SUFFIX) ? topic.slice(0, -SUFFIX.length) : '');
   return name === '' ? undefined : { kind: 'dead letters', name };
 }
+
+/** Whether it is the built-in queue that records which dead letters of a topic are resolved. It is named like that topic. */
+export const tracksDeadLetters = (
+  documents: Documents,
+  { ref, settings }: { readonly ref: QueueRef; readonly settings: QueueSettings },
+  topic: string | undefined,
+): boolean =>
+  'topic' in ref &&
+  ref.name === topic &&
+  !isPopQueue(ref, settings) &&
+  definitionOf(documents, topic).kind === 'unused';
 
 export const isShareGroup = (documents: Documents, name: string): boolean =>
   definitionOf(documents, name).share.defaultIsolation !== undefined;
@@ -55,7 +73,7 @@ function remedyFor({ kind, name }: Holder, topic: string): string {
     case 'queue':
       return `Run its workers, or give its messages up with "callboard queue purge ${shown}" or "callboard queue delete ${shown}".`;
     case 'dead letters':
-      return `Resolve them with "callboard dlq redrive ${shown} --all" or "callboard dlq delete ${shown} --all".`;
+      return `Resolve them with "callboard dlq redrive ${shown} --all${name === topic ? ' --to TOPIC' : ''}" or "callboard dlq delete ${shown} --all".`;
     case 'group':
       return `Let it catch up, or give its messages up with ${reset(shown)}.`;
     case 'plugin':

@@ -22,9 +22,9 @@ import type { Writer } from '../core/transaction/decide.ts';
 import { transactionsOf } from '../core/transaction/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import { supports } from '../model/features.ts';
-import type { NodeId, PartitionId } from '../model/ids.ts';
+import type { NodeId, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
-import { coordinatorOfScope } from '../model/queue.ts';
+import { coordinatorOfPartition, coordinatorOfScope } from '../model/queue.ts';
 import type { DocumentNamespace } from '../model/state-kinds.ts';
 import type { Topic, TopicSettings } from '../model/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topic.ts';
@@ -52,6 +52,7 @@ export class Broker {
   readonly node: NodeId;
   readonly #ask: Ask;
   readonly #isStandalone: boolean;
+  readonly #tracked = new Set<PartitionId>();
   #hasStartedMqtt = false;
 
   constructor(node: NodeId, ask: Ask, isStandalone = false) {
@@ -84,6 +85,20 @@ export class Broker {
     message: Unnumbered<PartitionRequest>,
   ): Promise<OfType<PartitionResponse, Type>> {
     return this.ask(partitionAddress(await this.leaderOf(id), id), message);
+  }
+
+  /** Makes retention wait for a topic's dead letters, also after the component has given that topic up. */
+  async trackDeadLetters({ id, name, partitions }: Topic): Promise<void> {
+    for (const [index, partition] of partitions.entries()) {
+      if (this.#tracked.has(partition)) continue;
+      const log = coordinatorOfPartition(partition);
+      const queue = { name, topic: id, partition: index as PartitionIndex };
+      await this.ask(queueCoordinatorAddress(await this.leaderOf(log), log), {
+        type: 'queueRequest',
+        ask: { call: 'declareQueue', queue },
+      });
+      this.#tracked.add(partition);
+    }
   }
 
   async group<Request extends GroupRequest & { group: string }>(ask: Request): Promise<ReplyOf<Request['call']>> {

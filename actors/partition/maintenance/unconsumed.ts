@@ -6,6 +6,7 @@
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { boundaryKeeping, expiredBefore, rollToReclaim } from '../../../src/core/log/partition/retention.ts';
+import { ageOf } from '../../../src/core/log/partition/segment-age.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { HOLDERS_MAX, type Holder } from '../../../src/model/holders.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -46,6 +47,7 @@ const ROUND_TIMEOUT_MS = 5_000;
 /** From this fraction of `unconsumedBytesMax` on, rounds run continuously and sparse records are relocated. */
 const NEAR_LIMIT = 0.75;
 const EARLY_SEGMENTS = 2;
+const AGES_MAX = 100;
 
 export class UnconsumedRetention {
   /** Some of the consumers that needed expired records in the last round. */
@@ -184,6 +186,7 @@ export class UnconsumedRetention {
       end: log.highWatermark,
       before,
       expiredBytes: (this.#bytesFrom(this.#lowest) - this.#bytesFrom(before)) / shares,
+      ages: this.#agesBefore(expired),
       dropBefore: mayDrop && this.#overLimit ? boundaryKeeping(log, this.#bytesMax) : 0,
       popGroups: this.#popGroups.beginRound(),
       isWorkOnly: consumers !== 'all',
@@ -199,6 +202,16 @@ export class UnconsumedRetention {
       if (this.#round?.query !== query) return;
       this.#round = null;
       this.#requested = true;
+    });
+  }
+
+  #agesBefore(offset: number): [number, number][] {
+    const { segments, settings } = this.#owner.log;
+    const now = this.#context.time.retentionTime(Math.max(0, settings.retentionMs));
+    let ageMs = Number.POSITIVE_INFINITY;
+    return segments.slice(0, AGES_MAX).flatMap((segment) => {
+      ageMs = Math.min(ageMs, ageOf(segment, now));
+      return segment.end <= offset ? [[segment.end, ageMs]] : [];
     });
   }
 

@@ -79,11 +79,11 @@ function* lowestNeeded(
 ): Task<Backlogs['lowest']> {
   if (spans.length === 0) return [];
   const { lowest, dependents } = yield* survey.backlogs(topics, spans, false, isWorkOnly);
-  const isListed = (topic: Topic, owner: string): boolean =>
-    dependents.some(({ kind, name }) => (kind === 'dead letters' ? name === owner : name === topic.name));
   const unlisted = topics.filter((topic) => {
     const letters = deadLettersIn(survey.documents, topic.name);
-    return letters !== undefined && !isListed(topic, letters.name);
+    return (
+      letters !== undefined && !dependents.some(({ kind, name }) => kind === letters.kind && name === letters.name)
+    );
   });
   const whole = spans.filter(({ topic }) => unlisted.some(({ id }) => id === topic));
   return [...lowest, ...whole.map(({ log, begin }) => [log, begin] as const)];

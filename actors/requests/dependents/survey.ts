@@ -255,10 +255,7 @@ export class Survey {
     for (const topic of topics) {
       const name = owners.get(topic.name);
       if (name === undefined || dependents.some((one) => one.kind === 'dead letters' && one.name === name)) continue;
-      // The queue that tracks the resolved dead letters is named like their topic.
-      const at = dependents.findIndex((one) => one.kind === 'queue' && one.name === topic.name);
-      const [tracked] = at < 0 ? [] : dependents.splice(at, 1);
-      const unconsumed = tracked?.unconsumed ?? lengthOf(spans.filter((one) => one.topic === topic.id));
+      const unconsumed = lengthOf(spans.filter((one) => one.topic === topic.id));
       dependents.push({ kind: 'dead letters', name, unconsumed });
     }
     return dependents;

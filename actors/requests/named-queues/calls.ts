@@ -7,6 +7,7 @@ import { unreachable } from '../../../src/model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../../src/model/features.ts';
 import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
+import { hasOwnName } from '../../../src/model/holders.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
 import { keepSettingIn, limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
@@ -89,8 +90,10 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
         refuse(done, protectedQueue(request.name, 'it cannot be deleted'));
       else if (request.validateOnly) checkDrop(context, request.name, done);
       else
-        runTask(keepDefinition(context, request.name, request.undo), (undo) =>
-          undo.ok ? drop(context, request.name, undo.value, done) : refuse(done, undo.fault),
+        keepDeadLetters(context, request.name, done, () =>
+          runTask(keepDefinition(context, request.name, request.undo), (undo) =>
+            undo.ok ? drop(context, request.name, undo.value, done) : refuse(done, undo.fault),
+          ),
         );
       break;
     case 'limitGroup':
@@ -184,8 +187,8 @@ function define(
     else refuse(done, decided.fault);
     return;
   }
-  updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide, done, (definition) => {
-    if (definition === null || definition.kind === 'unused') return respond(definition);
+  const apply = (definition: QueueDefinition | null): void => {
+    if (definition === null || definition.kind === 'unused') return void respond(definition);
     const settings = declaredSettings(definition);
     const { documents } = context.metadata;
     // A worker that starts during a change of the settings must not bring the old ones back.
@@ -216,7 +219,26 @@ function define(
       declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));
     else if (before.kind === 'unused' || JSON.stringify(before) === JSON.stringify(definition)) declare(added);
     else withParts(context, { name }, done, (parts) => declare([...parts, ...added]));
-  });
+  };
+  const update = (): void => updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide, done, apply);
+  const { deadLetterTopic = before.settings.deadLetterTopic } = request.settings ?? {};
+  if (deadLetterTopic === before.settings.deadLetterTopic || !decide().ok) update();
+  else keepDeadLetters(context, name, done, update);
+}
+
+/** Before a queue gives up a dead-letter topic with a name of its own, the queue that tracks its dead letters must exist. */
+function keepDeadLetters(context: RequestContext, queue: string, done: Done, then: () => void): void {
+  const { metadata } = context;
+  const { deadLetterTopic: name = '' } = definitionOf(metadata.documents, queue).settings;
+  const topic = hasOwnName(name) && definitionOf(metadata.documents, name).kind === 'unused' && metadata.topic(name);
+  if (!topic) return void then();
+  const parts = topic.partitions.map((_, index) => ({ name, topic: topic.id, partition: index as PartitionIndex }));
+  askQueues(
+    context,
+    parts.map((part) => ({ call: 'declareQueue' as const, queue: part })),
+    done,
+    then,
+  );
 }
 
 /** An outcome queue that is trimmed must not be a part of a named queue. */

@@ -15,6 +15,7 @@ import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../mod
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import { protectedQueue } from '../../model/protection.ts';
 import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
+import type { Topic } from '../../model/topic.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -345,8 +346,7 @@ export class DeadLetters {
       .refresh(settings.deadLetterTopic || deadLetterTopicOf(name), options)
       .catch(async (error) => {
         if (toError(error).code !== 'UNKNOWN_TOPIC') throw error;
-        // A misspelt name must not look like an absence of dead letters.
-        if (kind === 'unused') await this.#connection.call({ call: 'describeGroup', group: name }, options);
+        return kind === 'unused' ? this.#ownerlessTopic(name, options) : undefined;
       });
     if (!topic) return [];
     const topicPartitions = topic.partitions.map((_, index) => ({
@@ -366,6 +366,19 @@ export class DeadLetters {
       begin: begins[index] ?? 0,
       end: ends[index] ?? 0,
     }));
+  }
+
+  /** Undefined for a group. Otherwise the name must be that of a dead-letter topic, so that a misspelt one is noticed. */
+  async #ownerlessTopic(name: string, options: CallOptions): Promise<Topic | undefined> {
+    try {
+      await this.#connection.call({ call: 'describeGroup', group: name }, options);
+      return undefined;
+    } catch (error) {
+      if (toError(error).code !== 'UNKNOWN_GROUP') throw error;
+      const found = await this.#connection.call({ call: 'dependents', of: 'topic', name }, options).catch(() => null);
+      if (!found?.dependents.some((one) => one.kind === 'dead letters' && one.name === name)) throw error;
+      return this.#topics.refresh(name, options);
+    }
   }
 
   async #placesOf(name: string, ids: readonly string[], options: CallOptions): Promise<Place[]> {
@@ -425,7 +438,7 @@ export class DeadLetters {
             ({ offset, headers }) =>
               offset < end &&
               (wanted?.includes(offset) ?? true) &&
-              (headerText(headers, DEAD_LETTER.queue) ?? name) === name,
+              (queue.name === name || (headerText(headers, DEAD_LETTER.queue) ?? name) === name),
           )
           .map((delivery) => letterOf(queue.name, delivery))
           .filter((letter) => mentions(letter, options.search ?? ''))

@@ -9,6 +9,7 @@ import {
   originHeaders,
   withoutHistory,
 } from '../../model/derived-topics.ts';
+import { hasOwnName } from '../../model/holders.ts';
 import { KIB } from '../../model/limits.ts';
 import { DEAD_LETTER } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
@@ -38,11 +39,13 @@ export async function deadLettersOf(
   const topic = plan.deadLetterTopic;
   const all = [...errors];
   const source = all[0] && (await broker.findTopic(all[0][0].topic));
-  const { settings } = await broker.ensureTopic(topic, 1, {
+  const target = await broker.ensureTopic(topic, 1, {
     cleanup: 'delete',
     batchBytesMax: SCHEDULED_BATCH_BYTES_MAX,
     ...deadLetterRetention(source?.settings),
   });
+  if (hasOwnName(topic)) await broker.trackDeadLetters(target);
+  const { settings } = target;
   return all.map(([message, error]): OutgoingMessage => {
     const isBack = message.topic === plan.retryTopic;
     const timestamp = (isBack && message.header(DEAD_LETTER.timestamp)) || message.timestamp;

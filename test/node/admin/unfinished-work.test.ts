@@ -123,3 +123,33 @@ test('a bound on erasure says that it erases no finished message where no queue 
   t.regex(await run('topic alter people --set eraseWithinMs=1min'), /No queue reads people/);
   t.notRegex(await run('topic alter orders --set eraseWithinMs=1min'), /No queue/);
 });
+
+for (const [topic, command] of [
+  ['altered', 'queue alter altered --set deadLetterTopic=other'],
+  ['deleted', 'queue delete deleted'],
+] as const)
+  test(`dead letters in a topic with a name of its own can be resolved after "${command}"`, async (t) => {
+    const letters = `${topic}-errors`;
+    await admin.createTopic(letters, { settings: SHORT });
+    await send(topic);
+    const worker = client.queue({ queue: topic, topics: topic, settings: { deadLetterTopic: letters } });
+    for (const message of await worker.receive({ messagesMax: 3, waitMs: 20_000 })) await message.reject();
+    await worker.close();
+    await until(async () => (await admin.offsets(letters, 'end'))[0]?.offset === 3);
+    await run(command);
+    await until(async () => (await run(`topic describe ${letters}`)).includes(`waits for dead letters of ${letters}`));
+    t.is((await admin.deadLetters.list(letters)).length, 3);
+    await t.throwsAsync(admin.deadLetters.list('people'), { code: 'UNKNOWN_GROUP' });
+    await run((await remedies(letters))[1] as string);
+    await until(async () => (await begin(letters)) === 3);
+  });
+
+test('a time to live lets the messages of a queue without workers go, with an alert', async (t) => {
+  await admin.createTopic('offers', { settings: SHORT });
+  await admin.queues.declare('offers', { topics: 'offers', settings: { messageTtlMs: 3_000 } });
+  const sentAt = Date.now();
+  await send('offers');
+  await until(async () => (await begin('offers')) === 3);
+  t.true(Date.now() - sentAt >= 3_000);
+  await until(async () => /topic\/offers has 3 unfinished/.test(await alerts()));
+});
