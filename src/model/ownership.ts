@@ -44,7 +44,7 @@ const RESET_MARK = 'callboard.reset=';
  * offset from one that merely lags after a crash or a restore. Its own next commit removes the mark.
  */
 export const resetMetadata = (documents: Documents, group: string, now: number): string =>
-  componentsOf(documents).ownerOfGroup(group)?.kind === 'connector' ? `${RESET_MARK}${Math.floor(now)}` : '';
+  componentsOf(documents).declaredFor(group)?.kind === 'connector' ? `${RESET_MARK}${Math.floor(now)}` : '';
 
 /** When the offset with this metadata was set by an operator. */
 export const resetTimeOf = (metadata = ''): number | undefined =>
