@@ -12,6 +12,7 @@ import type { TopicId } from '../model/ids.ts';
 import type { Impact } from '../model/impact.ts';
 import { consumerText, countText, messagesText } from '../model/impact-text.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
+import { retryTopicOf } from '../model/named-queue.ts';
 import { existsText, restoredBefore } from '../model/restored-topics.ts';
 import { quoteShort } from '../model/text.ts';
 import { isCompacted, type Topic } from '../model/topic.ts';
@@ -183,7 +184,10 @@ export class ConsumerPlan {
     const { queues: parts } = await call(run, { call: 'listQueues', name });
     const rivals = parts.filter((part) => isIndexed || !('topic' in part.queue));
     const consumed = new Set(rivals.flatMap((part) => ('topic' in part.queue ? part.queue.topic : part.bindings)));
-    const replaced = namesOf(topics.filter(({ id }) => isNamed || this.filled.has(id)));
+    // Otherwise one redrive would make the queue start again in the restored topic, and repeat all that it had finished.
+    const isOwnRetry = (topic: Topic): boolean =>
+      topic.name === retryTopicOf(name) && this.stayingFor(topic) !== undefined;
+    const replaced = namesOf(topics.filter((topic) => isNamed || this.filled.has(topic.id) || isOwnRetry(topic)));
     const others = [...consumed].map((id) => this.#liveNames.get(id) ?? 'a topic that you may not describe');
     const other = others.find((topic) => !replaced.includes(topic));
     if (other !== undefined && isNamed)

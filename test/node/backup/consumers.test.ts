@@ -157,6 +157,26 @@ test('a running worker runs no finished job again', async (t) => {
   t.deepEqual(runs, [...'abc']);
 });
 
+test('a job queue that has had a redrive runs no finished job again', async (t) => {
+  await using own = await connect({ server, user: 'admin', password: PASSWORD });
+  const jobs = own.jobs<{ send(data: object): void }>('parcels', { onError() {}, settings: { deliveriesMax: 1 } });
+  const runs: string[] = [];
+  const handle = ({ id }: { id: string }): void => {
+    if (runs.push(id) === 1) throw new Error('the first run fails');
+  };
+  jobs.work(handle).catch(() => undefined);
+  await jobs.add('send', {}, { id: 'a' });
+  await until(() => admin.deadLetters.redrive('parcels'));
+  await until(async () => (await jobs.get('a'))?.state === 'completed');
+  await (await jobs.add('send', {}, { id: 'b' })).result();
+  await backUp();
+  await admin.deleteTopic('parcels');
+  t.like(await restore('--topics parcels'), { code: 0 });
+  await until(() => jobs.add('send', {}, { id: 'c' }), { retryErrors: true });
+  await until(() => runs.includes('c'));
+  t.deepEqual(runs, [...'aabc']);
+});
+
 for (const [kind, settings] of Object.entries({ plain: {}, ranked: { lengthMax: 100 } }))
   test(`a purged ${kind} queue returns in a topic that stays as it is`, async (t) => {
     await admin.createTopic(kind);

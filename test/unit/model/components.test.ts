@@ -2,7 +2,7 @@
 import test from 'ava';
 import { componentsOf, DECLARATIONS, DISABLED_PLUGINS, declare } from '../../../src/model/components.ts';
 import { Documents } from '../../../src/model/metadata/documents.ts';
-import { groupRefusal, stateRefusal, unreadRefusal } from '../../../src/model/ownership.ts';
+import { groupRefusal, resetMetadata, resetTimeOf, stateRefusal, unreadRefusal } from '../../../src/model/ownership.ts';
 import { PLUGIN_CONSUMERS } from '../../../src/model/plugins.ts';
 
 function write(documents: Documents, namespace: string, key: string, value: unknown): Documents {
@@ -52,4 +52,10 @@ test("an earlier release's registration counts until the component is declared",
   t.is(componentsOf(documents).ownerOfState('plugin.tally.repartition')?.kind, 'actors');
   write(documents, DECLARATIONS, 'tally', tally);
   t.is(componentsOf(documents).ownerOfGroup('plugin.tally')?.kind, 'plugin');
+});
+
+test("the reset of a connector's group is marked, also while the connector is removed", (t) => {
+  const connector = { ...declare('connector', 'connector-crm', { patterns: ['signups'] }), changedAt: 1 };
+  for (const declaration of [connector, { ...connector, isRemoved: true }])
+    t.is(resetTimeOf(resetMetadata(declared(declaration), connector.group, 7)), 7);
 });
