@@ -10,7 +10,7 @@ import { id, type PartitionId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import { STORE_SOURCE } from '../../src/model/plugins.ts';
-import type { QueueReport, QueueSettings } from '../../src/model/queue.ts';
+import type { QueueSettings } from '../../src/model/queue.ts';
 import { isCompacted, type Topic } from '../../src/model/topic.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { type Task, wait } from '../messaging/task.ts';
@@ -92,18 +92,15 @@ function* checkCompactedGrowth(context: RequestContext, topic: Topic): Task<Faul
   );
 }
 
+/** A queue without a backlog counts too, because a running producer goes on with the former partitions for a while. */
 function* checkOrderedQueues(context: RequestContext, topic: Topic): Task<Fault | null> {
-  const queue = yield* findQueue(
-    context,
-    topic,
-    ({ ordered = 'none' }) => ordered !== 'none',
-    ({ ready, leased, delayed, parked }) => ready + leased + delayed + parked > 0,
-  );
+  const queue = yield* findQueue(context, topic, ({ ordered = 'none' }) => ordered !== 'none');
   if (!queue.ok) return queue.fault;
+  if (queue.value === undefined) return null;
   return refuseIf(
-    ok(queue.value !== undefined),
-    `${queue.value} is ordered and has unfinished messages, so topic ${topic.name} cannot gain partitions: later messages of a key would overtake them`,
-    'Stop the producers, let the queue finish its messages, add the partitions, and start the producers again.',
+    yield* hasRecords(context, topic),
+    `${queue.value} is ordered, so topic ${topic.name} cannot gain partitions while it has records: later messages of a key could overtake earlier ones`,
+    'Stop the producers, let the queue finish, and delete it. Then add the partitions, create the queue with "--from end", and start the producers.',
   );
 }
 
@@ -127,14 +124,12 @@ function* findQueue(
   context: RequestContext,
   topic: Topic,
   hasSettings: (settings: Partial<QueueSettings>) => boolean,
-  hasState: (part: QueueReport) => boolean = () => true,
 ): Task<Result<string | undefined>> {
   const { documents } = context.metadata;
   const matches = (name: string): boolean => hasSettings(definitionOf(documents, name).settings);
   if (!documents.list(QUEUE_DOCUMENTS).some(({ key }) => matches(key))) return ok(undefined);
   const parts = yield* listParts(context);
   if (!parts.ok) return parts;
-  const name = parts.value.find((part) => consumes(part, topic.id) && matches(part.queue.name) && hasState(part))?.queue
-    .name;
+  const name = parts.value.find((part) => consumes(part, topic.id) && matches(part.queue.name))?.queue.name;
   return ok(name && (new Survey(context).mayDescribe('group', name) ? `queue ${name}` : "another user's queue"));
 }

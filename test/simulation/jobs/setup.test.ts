@@ -105,9 +105,10 @@ simulated('keys do not move under an ordered queue', async (t, { admin, fill, re
     for (const dryRun of [true, false] as false[])
       await refused(admin.alterTopic('payments', { partitions: 4, dryRun }), new RegExp(`queue ${name} is ordered`));
     await admin.queues.purge(name);
+    await refused(admin.alterTopic('payments', { partitions: 4 }), /is ordered/);
+    await admin.queues.delete(name);
   }
   t.is((await admin.alterTopic('payments', { partitions: 4 })).partitions.length, 4);
-  await admin.queues.declare('ledger', ordered);
   await refused(admin.queues.declare('later', ordered), /before it gained partitions/);
   await admin.queues.declare('later', { ...ordered, from: 'end' });
 });
