@@ -205,7 +205,7 @@ export class Plan {
       );
   }
 
-  /** The broker acts for recorded users, and cancels a delayed message whose sender has no account. */
+  /** The broker acts for recorded users, and holds back a delayed message whose sender has no account. */
   #checkUsers(): void {
     const { security } = this.#host.init.requests;
     for (const unit of security.enabled ? this.adopted.values() : [])

@@ -141,6 +141,8 @@ async function passWeeks(operator: Operator, { consumer, pick }: Draw): Promise<
     app,
     topics.filter((topic) => topic !== 'reminders'),
   );
+  // A daily message gets one tick for the last day, and one for all earlier ones.
+  app.ledger.strangers += 2 * (await app.client.admin().repeats.list()).length;
   await stayDown(operator, pick(8, 15, 30));
   for (const one of CONSUMERS) operator.noteAbsence(one, true);
   for (const topic of topics) retentionApplied(operator, topic, ({ id }) => !undelivered.has(id));
