@@ -1,15 +1,17 @@
 /** Finds the coordinators that may have unfinished work in a partition, and the work that none of them knows of. */
 import type { Address } from '../../runtime/actor.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
-import { componentsOf } from '../../src/model/components.ts';
+import { componentsOf, DISABLED_PLUGINS } from '../../src/model/components.ts';
 import { deadLettersIn, type Holder } from '../../src/model/holders.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { isReadOnly } from '../../src/model/mirror/link.ts';
+import { routesNamespaceOf } from '../../src/model/plugins.ts';
 import { type TopicSettings, type WaitsFor, waitsFor } from '../../src/model/topic.ts';
 import { coordinatorAddress } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
-import { queueCoordinatorAddress, type RetentionAnswer } from '../queue-coordinator/contract.ts';
+import { queueCoordinatorAddress, type RetentionAnswer, type RetentionQuery } from '../queue-coordinator/contract.ts';
 import { queueLogsInUse } from './in-use.ts';
 
 const ALL_GROUP_LOGS = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
@@ -32,7 +34,7 @@ export function mayHaveWork(metadata: ShardMetadata, identity: PartitionIdentity
   if (identity === null) return false;
   const topic = metadata.topic(identity.topic);
   if (topic === undefined || deadLettersIn(metadata.documents, topic.name) !== undefined) return true;
-  return coordinatorsOf(metadata, 'work').length > 0;
+  return coordinatorsOf(metadata, 'work').length > 0 || metadata.routersOf(topic.name)?.length !== 0;
 }
 
 /** Like {@link waitsFor}, but a partition that cannot have work need not ask. */
@@ -53,15 +55,33 @@ export interface Needs {
   readonly unstarted: readonly Holder[];
 }
 
+type NeedsQuery = Pick<RetentionQuery, 'identity' | 'end'> & Partial<RetentionQuery>;
+
+/** What the plugins that route the partition's records need. Their positions are checkpoints, which no coordinator has. */
+function routeNeeds(metadata: ShardMetadata, query: NeedsQuery): Pick<Needs, 'lowest' | 'holders'>[] {
+  const { identity, before = 0, dropBefore = 0, sparesWork } = query;
+  const topic = identity && metadata.topic(identity.topic);
+  if (!identity || !topic || isReadOnly(topic.mirror)) return [];
+  const routers = metadata.routersOf(topic.name);
+  if (routers === null) return [{ lowest: 0, holders: [] }];
+  return routers.flatMap((name) => {
+    const saved = metadata.documents.get(routesNamespaceOf(name), `${topic.name}/${identity.index}`);
+    const checkpoint: { source?: number; offset?: number } = JSON.parse(saved?.json ?? '{}');
+    const hasStarted = checkpoint.source === topic.partitions[identity.index];
+    // A plugin that was disabled before the partition existed has routed none of its records.
+    if (!hasStarted && metadata.documents.get(DISABLED_PLUGINS, name) !== undefined) return [];
+    const lowest = Math.max(hasStarted ? (checkpoint.offset ?? 0) : 0, sparesWork ? 0 : dropBefore);
+    return { lowest, holders: lowest < before ? [{ kind: 'plugin', name }] : [] };
+  });
+}
+
 /**
  * Combines the answers of all coordinators. A queue has no state in an added partition until a worker reads it, and dead
  * letters have none until they are first listed.
  */
-export function needsOf(
-  metadata: ShardMetadata,
-  { identity, end }: { readonly identity: PartitionIdentity | null; readonly end: number },
-  answers: readonly RetentionAnswer[],
-): Needs {
+export function needsOf(metadata: ShardMetadata, query: NeedsQuery, answers: readonly RetentionAnswer[]): Needs {
+  const { identity, end } = query;
+  const needs = [...answers, ...routeNeeds(metadata, query)];
   const topic = identity === null ? undefined : metadata.topic(identity.topic)?.name;
   const deadLetters = topic === undefined ? undefined : deadLettersIn(metadata.documents, topic);
   // The queue that tracks the resolved dead letters is named like their topic.
@@ -76,8 +96,8 @@ export function needsOf(
   // A metadata cache that is restarting knows no topic.
   const keepsAll = unstarted.length > 0 || (identity !== null && !metadata.loaded);
   return {
-    lowest: keepsAll ? 0 : Math.min(end, ...answers.map(({ lowest }) => lowest)),
-    holders: [...unstarted, ...answers.flatMap(({ holders = [] }) => holders)],
+    lowest: keepsAll ? 0 : Math.min(end, ...needs.map(({ lowest }) => lowest)),
+    holders: [...unstarted, ...needs.flatMap(({ holders = [] }) => holders)],
     unstarted,
   };
 }

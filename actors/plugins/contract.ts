@@ -20,7 +20,7 @@ export interface InterceptCall {
   readonly independent: boolean;
   /** What becomes of a batch's other records after a failure: the producer sends them again, or they are stored at once. */
   readonly remainder?: 'resent' | 'stored' | undefined;
-  /** Plugins do not intercept each other's publishes, which could deadlock. */
+  /** Only the schema applies. Set for the publishes of a plugin that has an interceptor, and for the topics of plugins. */
   readonly fromPlugin: boolean;
   readonly hasSchema: boolean;
   /** The validator must know at least this version of the schema registry. */
@@ -165,6 +165,8 @@ export type PluginGatewayRequest =
       | { readonly type: 'chargeApp'; readonly topic: string; readonly amount: number }
       /** → those of the topics that have a schema, or may have an interceptor. */
       | { readonly type: 'checkedTopics'; readonly topics: readonly string[] }
+      /** → the `NamedInterceptor[]` that guard moves into the topics, or null until the host knows the added plugins. */
+      | { readonly type: 'findGuards'; readonly topics: readonly string[] }
       /** → whether this node leads the partition. */
       | { readonly type: 'leads'; readonly partition: PartitionId }
       /** → `LedPartition[]` */

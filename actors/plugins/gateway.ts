@@ -155,6 +155,9 @@ class PluginGateway implements Actor<Inbox> {
       case 'checkedTopics':
         this.#respond(caller, ok(message.topics.filter((topic) => this.#plugins?.interceptCall(topic, true))));
         break;
+      case 'findGuards':
+        this.#respond(caller, ok(this.#plugins ? this.#plugins.guardsOf(message.topics) : []));
+        break;
       case 'featureLevel':
         this.#respond(caller, ok(metadata.cluster.featureLevel));
         break;

@@ -10,6 +10,7 @@ import {
   ADDED_PLUGINS,
   type BrokerEvent,
   matchesTopic,
+  type NamedInterceptor,
   type PluginHooks,
   pluginOfInput,
   type RecordOrigin,
@@ -71,6 +72,23 @@ export class ShardPlugins {
 
   intercepts(topic: string): boolean {
     return this.hooks().intercepts.some((one) => matchesTopic(one, topic) || pluginOfInput(topic) !== undefined);
+  }
+
+  /** The interceptors of these topics that guard moves. Null while the host is behind. */
+  guardsOf(topics: readonly string[]): NamedInterceptor[] | null {
+    if (this.isHostBehind) return null;
+    const { intercepts, guardMoves, names } = this.hooks();
+    return intercepts.flatMap((patterns, index) =>
+      guardMoves[index] && topics.some((topic) => matchesTopic(patterns, topic))
+        ? { name: names[index] as string, patterns }
+        : [],
+    );
+  }
+
+  /** The plugins that may route the topic's records. Null while the host is behind. */
+  routersOf(topic: string): string[] | null {
+    if (this.isHostBehind) return null;
+    return this.hooks().routers.flatMap(({ name, patterns }) => (matchesTopic(patterns, topic) ? name : []));
   }
 
   /** Returns null if publishes to the topic are stored as they are. */

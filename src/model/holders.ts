@@ -80,7 +80,8 @@ function remedyFor({ kind, name }: Holder, topic: string): string {
     case 'actors':
     case 'connector': {
       const group = groupOfPlugin(kind === 'connector' ? namesOfConnector(name).plugin : name);
-      return `Let it catch up, or give its messages up with "${stopCommandOf({ kind, name })}" and ${reset(group)}.`;
+      const ofRoutes = kind === 'plugin' ? ' If it routes this topic, remove the plugin instead.' : '';
+      return `Let it catch up, or give its messages up with "${stopCommandOf({ kind, name })}" and ${reset(group)}.${ofRoutes}`;
     }
     default:
       return 'Consume or purge the messages.';

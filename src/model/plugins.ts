@@ -24,6 +24,9 @@ export const OPTIONS_CHARS_MAX = 64 * KIB;
 /** The documents of the plugins that were added at run time. */
 export const ADDED_PLUGINS = 'plugin-added';
 
+/** Has the checkpoints of a plugin's forwarders, under `<topic>/<partition>`. */
+export const routesNamespaceOf = (plugin: string) => `plugin-routes/${plugin}` as const;
+
 /** In the `configText` of a state topic: the name of the topic whose keys decide which of its partitions holds a value. */
 export const STORE_SOURCE = 'callboard.store-source';
 
@@ -130,18 +133,35 @@ export type BrokerEvent =
   /** A listener accepted a connection from `address`, which has not authenticated yet. */
   | { readonly type: 'clientConnected'; readonly protocol: string; readonly address: string };
 
+/** A plugin, with the topic patterns that it intercepts. */
+export interface NamedInterceptor {
+  readonly name: string;
+  readonly patterns: readonly string[];
+}
+
 /** What the node's enabled plugins want to be called for. */
 export interface PluginHooks {
   /** The topic patterns of each interceptor. */
   readonly intercepts: readonly (readonly string[])[];
   /** That option of each interceptor. */
   readonly guardMoves: readonly boolean[];
+  /** The plugin of each interceptor. */
+  readonly names: readonly string[];
+  /** The interceptors that have `routesTo`. This includes disabled ones, which may have copies left to make. */
+  readonly routers: readonly NamedInterceptor[];
   readonly events: boolean;
   /** The version of the added plugins that these hooks include. */
   readonly addedVersion: number;
 }
 
-export const NO_HOOKS: PluginHooks = { intercepts: [], guardMoves: [], events: false, addedVersion: 0 };
+export const NO_HOOKS: PluginHooks = {
+  intercepts: [],
+  guardMoves: [],
+  names: [],
+  routers: [],
+  events: false,
+  addedVersion: 0,
+};
 
 /** A pattern is a topic name, or a prefix followed by `*`. Internal topics never match. */
 export const matchesTopic = (patterns: readonly string[], topic: string): boolean =>

@@ -151,6 +151,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
   );
   const security = createSecurity(live, metadata, `${plan.securityChannel}.${shard}`);
   const plugins = new ShardPlugins(metadata, hookReader(plan.pluginHooks));
+  metadata.routersOf = (topic) => plugins.routersOf(topic);
   const batchBytesLimit = batchLimitOf(plan.arenaBytes);
   const protocols = setUpProtocols(live, { version: plan.version, batchBytesLimit, accepting });
   const heap = new HeapAccount(plan.heap, metadata.clustered);

@@ -6,6 +6,7 @@ import type { Logger } from '../../runtime/ports.ts';
 import type { Credentials, Origin } from '../model/access.ts';
 import type { Declaration } from '../model/components.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
+import type { NamedInterceptor } from '../model/plugins.ts';
 
 /** A monotonic time that all processes of the machine share. */
 export const machineMs = (): number => Number(process.hrtime.bigint()) / 1e6;
@@ -141,6 +142,8 @@ interface Expiring {
 export interface ChainedIntercept extends InterceptCall, Expiring {
   /** The records that earlier interceptors refused. */
   readonly rejected: readonly Rejection[];
+  /** The interceptors that guard moves and do not get these records. A route into their topics is refused. */
+  readonly unseenBy?: readonly NamedInterceptor[];
   /** Set if a process has ended during this call. The next one announces each record under this number. */
   readonly trace?: number;
 }

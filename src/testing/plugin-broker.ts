@@ -144,6 +144,7 @@ export class MemoryBroker {
       case 'leads':
         return { type: 'pluginResult', result: ok(true) };
       case 'checkedTopics':
+      case 'findGuards':
         return { type: 'pluginResult', result: ok([]) };
       case 'featureLevel':
         return { type: 'pluginResult', result: ok(this.featureLevel) };

@@ -70,6 +70,8 @@ export class ShardMetadata extends SharedMetadata {
   eraseWithinMs: () => number | undefined = () => undefined;
   /** Supplied by the metadata cache. They include what is kept for undo. */
   counts = { topics: 0, partitions: 0 };
+  /** The node's plugins that may route the topic's records, or null if they are not known yet. Supplied by the shard. */
+  routersOf: (topic: string) => readonly string[] | null = () => [];
   /** Whether this shard has just lost its link to the node. Supplied by the metadata cache. */
   wasJustLost: (node: NodeId) => boolean = () => false;
 

@@ -14,7 +14,7 @@ import { AUTHENTICATOR_MS_MAX } from '../../model/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { actorTopicsOf } from '../../model/keyed-actors.ts';
 import type { Sample } from '../../model/metrics.ts';
-import { matchesTopic, pluginOfInput, UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
+import { matchesTopic, type NamedInterceptor, pluginOfInput, UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
 import { textHeader } from '../../model/properties.ts';
 import { Refusal } from '../../model/refusal.ts';
 import { isClustered } from '../../settings/cluster.ts';
@@ -204,6 +204,10 @@ export class PluginHost {
     this.#hooks.write({
       intercepts: interceptors.map(({ intercepts }) => intercepts),
       guardMoves: interceptors.map(({ guardMoves }) => guardMoves === true),
+      names: interceptors.map(({ name }) => name),
+      routers: this.#pluginList.all.flatMap(({ manifest: { name, intercepts, routesTo } }) =>
+        routesTo.length > 0 ? { name, patterns: intercepts } : [],
+      ),
       events: manifests.some(({ events }) => events),
       addedVersion: this.#pluginList.addedVersion,
     });
@@ -273,6 +277,12 @@ export class PluginHost {
     return { result };
   }
 
+  #guardsOutside(chain: readonly PluginSupervisor[]): NamedInterceptor[] {
+    return this.#enabled
+      .filter((plugin) => plugin.manifest.guardMoves && !chain.includes(plugin))
+      .map(({ manifest }) => ({ name: manifest.name, patterns: manifest.intercepts }));
+  }
+
   /** The outcome has a batch if the whole chain has run. The validator is last, to see the records as they will be stored. */
   async #runChain(call: InterceptCall, original: Uint8Array, expiresAt: number): Promise<InterceptOutcome> {
     const chain = call.fromPlugin
@@ -280,10 +290,14 @@ export class PluginHost {
       : this.#enabled.filter(({ manifest }) => matchesTopic(manifest.intercepts, call.topic));
     const mayRoute = chain.some(({ manifest }) => manifest.routesTo.length > 0);
     if (call.hasSchema || (mayRoute && call.registryVersion > 0)) chain.push(await this.#loadValidator());
+    const guards = mayRoute ? { unseenBy: this.#guardsOutside(chain) } : undefined;
     let bytes = original;
     let rejected: Rejection[] = [];
     for (const plugin of chain) {
-      const outcome = (await plugin.call({ ...call, rejected, expiresAt }, bytes)) as InterceptOutcome | null;
+      const outcome = (await plugin.call(
+        { ...call, ...guards, rejected, expiresAt },
+        bytes,
+      )) as InterceptOutcome | null;
       if (outcome !== null) {
         if (!outcome.result.ok) return outcome;
         bytes = outcome.batch ?? bytes;

@@ -14,7 +14,7 @@ import { SEQUENCE_MAX } from '../../model/batch.ts';
 import { stampTime } from '../../model/batch-policy.ts';
 import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { matchesTopic } from '../../model/plugins.ts';
+import { matchesTopic, routesNamespaceOf } from '../../model/plugins.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type Broker, LONG_POLL_MS } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
@@ -29,7 +29,7 @@ const CHECKPOINTS_CHARS_MAX = 2 * MIB;
 const ROUND_MESSAGES_MAX = 5_000;
 const SEQUENCES = SEQUENCE_MAX + 1;
 
-/** Stored under `<topic>/<partition>`; part of the data format. */
+/** Stored under `<topic>/<partition>`; part of the data format. Retention keeps the records from `offset` on. */
 interface Checkpoint {
   /** Tells a re-created topic from the one that the checkpoint belongs to. */
   readonly source: PartitionId;
@@ -169,7 +169,7 @@ class Forwarder implements Cursor {
 }
 
 export function forwardedSource(broker: Broker, publisher: Publisher, manifest: Manifest): TailedSource {
-  const checkpoints = new DurableState(broker, `plugin-routes/${manifest.name}`, CHECKPOINTS_CHARS_MAX);
+  const checkpoints = new DurableState(broker, routesNamespaceOf(manifest.name), CHECKPOINTS_CHARS_MAX);
   const opened = new Set<PartitionId>();
   const open = async ({ id, topic, index }: LedPartition, restartAt: Offset | null): Promise<Cursor> => {
     const key = `${topic.name}/${index}`;

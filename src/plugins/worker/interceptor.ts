@@ -270,6 +270,11 @@ export class BatchInterception {
     const { routesTo } = this.#setup.manifest;
     if (!checkName('topic', target).ok || !matchesTopic(routesTo, target))
       throw new Error(`routesTo allows ${routesTo.join(', ') || 'no topic'}`);
+    const guard = this.#call.unseenBy?.find(({ patterns }) => matchesTopic(patterns, target));
+    if (guard !== undefined)
+      throw new Error(
+        `the copy would bypass the interceptor of plugin ${guard.name}, whose topics lack ${this.#call.topic}`,
+      );
     const source = await this.#topic(this.#call.topic);
     if (isCompacted(source.settings)) throw new Error(`${source.name} is compacted`);
     const { settings, partitions } = await this.#topic(target);

@@ -12,9 +12,11 @@ import {
   type Sent,
 } from '../../client/message.ts';
 import { admit } from '../../core/delivery/admission.ts';
-import type { Fault } from '../../model/faults.ts';
+import { mayBeOwned } from '../../model/components.ts';
+import { type Fault, fault } from '../../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../../model/message.ts';
+import { matchesTopic, type NamedInterceptor } from '../../model/plugins.ts';
 import { DEAD_LETTER, headerText } from '../../model/properties.ts';
 import { THROTTLE_MS_MAX } from '../../model/quota.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
@@ -23,6 +25,7 @@ import { expect } from './definition.ts';
 import type { TimedContent } from './records.ts';
 
 const VALIDATED_MESSAGES_MAX = 5_000;
+const GUARDS_RETRY_MS = 20;
 
 export interface Draft extends TimedContent {
   readonly topic: string;
@@ -40,13 +43,14 @@ export interface Output extends TimedContent {
 
 /** What decides which interceptors a plugin's messages pass. */
 interface Writer {
+  readonly name: string;
   readonly hasInterceptor: boolean;
   readonly deadLetterTopics: readonly (string | undefined)[];
 }
 
 interface Pending {
   readonly drafts: Draft[];
-  readonly published: Promise<BatcherResponse>;
+  readonly outcomes: Promise<readonly PublishOutcome[]>;
 }
 
 const copyOf = (payload: OutgoingMessage['value']): Buffer | null =>
@@ -102,23 +106,52 @@ export class Publisher {
     this.#now = now;
   }
 
-  /** An interceptor that publishes would wait for itself, and the topics of plugins take their internal records. */
+  /**
+   * An interceptor that publishes would wait for itself, or for another one that publishes too. Its messages therefore pass
+   * none, and are refused where that would bypass another plugin's. The topics of plugins take their internal records.
+   */
   #skipsInterceptors(topic: string): boolean {
-    return this.#writer.hasInterceptor || topic.startsWith('plugin.');
+    return this.#writer.hasInterceptor || mayBeOwned(topic);
+  }
+
+  /** The interceptors of other plugins that this plugin's messages to the topics would skip. */
+  async #findGuards(topics: readonly string[]): Promise<NamedInterceptor[]> {
+    if (!this.#writer.hasInterceptor) return [];
+    for (; ; await setTimeout(GUARDS_RETRY_MS)) {
+      const guards = await this.#broker.gateway<NamedInterceptor[] | null>({ type: 'findGuards', topics });
+      if (guards !== null) return guards.filter(({ name }) => name !== this.#writer.name);
+    }
+  }
+
+  #checkBypass({ topic, headers }: Draft, guards: readonly NamedInterceptor[]): Fault | null {
+    if (guards.length === 0 || mayBeOwned(topic)) return null;
+    const source = this.#sourceOf(topic, headers);
+    const guard = guards.find(
+      ({ patterns }) => matchesTopic(patterns, topic) && !(source && matchesTopic(patterns, source)),
+    );
+    if (guard === undefined) return null;
+    return fault(
+      'REJECTED_RECORD',
+      `a message to ${topic} would bypass the interceptor of plugin ${guard.name}; publish it from a plugin without an interceptor`,
+    );
   }
 
   /** A dead letter skips the interceptors that have seen its original. In other topics, its headers may be a client's. */
+  #sourceOf(topic: string, headers: NewMessage['headers']) {
+    return this.#writer.deadLetterTopics.includes(topic) ? headerText(headers, DEAD_LETTER.topic) : undefined;
+  }
+
   #withSource(topic: string, message: NewMessage): NewMessage {
-    const copiedFrom = this.#writer.deadLetterTopics.includes(topic) && headerText(message.headers, DEAD_LETTER.topic);
+    const copiedFrom = this.#sourceOf(topic, message.headers);
     return copiedFrom ? { ...message, copiedFrom } : message;
   }
 
   async publish(message: OutgoingMessage): Promise<Sent> {
     const draft = draftOf(message, this.#now());
     const { topic, timestamp } = draft;
-    const { drafts, published } = this.#pending.get(topic) ?? this.#open(topic);
+    const { drafts, outcomes } = this.#pending.get(topic) ?? this.#open(topic);
     const count = drafts.push(draft);
-    const outcome = (await published).outcomes[count - 1] as Exclude<PublishOutcome, { handle: string }>;
+    const outcome = (await outcomes)[count - 1] as Exclude<PublishOutcome, { handle: string }>;
     if ('fault' in outcome) throw CallboardError.from(outcome.fault);
     return { topic, partition: outcome.partition, offset: outcome.offset, timestamp };
   }
@@ -162,10 +195,11 @@ export class Publisher {
     const topics = new Map<string, Topic | Fault>();
     for (const { topic } of drafts)
       if (!topics.has(topic)) topics.set(topic, await this.#broker.topic(topic).catch(permanentFault));
+    const guards = await this.#findGuards([...topics.keys()]);
     const now = this.#now();
     const results = drafts.map((draft): Output | Fault => {
       const target = topics.get(draft.topic) as Topic | Fault;
-      return 'code' in target ? target : outputOf(draft, target, now, spread);
+      return 'code' in target ? target : (this.#checkBypass(draft, guards) ?? outputOf(draft, target, now, spread));
     });
     const checked = await this.#broker.gateway<string[]>({ type: 'checkedTopics', topics: [...topics.keys()] });
     for (const skips of checked.length > 0 ? [false, true] : []) {
@@ -207,20 +241,27 @@ export class Publisher {
 
   #open(name: string): Pending {
     const drafts: Draft[] = [];
-    const send = async (): Promise<BatcherResponse> => {
-      const { id } = await this.#broker.topic(name).finally(() => this.#pending.delete(name));
-      const messages = drafts.map((draft) => this.#withSource(name, { ...draft, topic: id }));
+    const send = async (): Promise<readonly PublishOutcome[]> => {
+      const lookups = Promise.all([this.#broker.topic(name), this.#findGuards([name])]);
+      const [{ id }, guards] = await lookups.finally(() => this.#pending.delete(name));
+      const refusals = drafts.map((draft) => this.#checkBypass(draft, guards));
+      const messages = drafts
+        .filter((_, index) => refusals[index] === null)
+        .map((draft) => this.#withSource(name, { ...draft, topic: id }));
+      if (messages.length === 0) return refusals.map((refusal) => ({ fault: refusal as Fault }));
       this.charge(
         name,
         messages.reduce((sum, message) => sum + contentBytes(message), 0),
       );
-      return this.#broker.ask(batcherAddress(this.#broker.node, 0), {
+      const { outcomes }: BatcherResponse = await this.#broker.ask(batcherAddress(this.#broker.node, 0), {
         type: 'publish',
         messages,
         ...(this.#skipsInterceptors(name) && { fromPlugin: true }),
       });
+      let sent = 0;
+      return refusals.map((refusal) => (refusal ? { fault: refusal } : (outcomes[sent++] as PublishOutcome)));
     };
-    const pending = { drafts, published: send() };
+    const pending = { drafts, outcomes: send() };
     this.#pending.set(name, pending);
     return pending;
   }

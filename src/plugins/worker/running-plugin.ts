@@ -95,6 +95,7 @@ export class RunningPlugin {
     const now = (): number => clock.now();
     const plan = planOf(definition);
     const publisher = new Publisher(broker, now, {
+      name,
       hasInterceptor: definition.intercept !== undefined,
       deadLetterTopics: [plan?.deadLetterTopic, definition.singleton?.deadLetterTopic],
     });
