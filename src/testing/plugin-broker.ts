@@ -30,7 +30,8 @@ type Request =
   | CatalogRequest
   | MetadataRequest
   | PartitionRequest
-  | PluginGatewayRequest;
+  | PluginGatewayRequest
+  | { readonly type: 'queueRequest' };
 
 const READ_MESSAGES_MAX = 1_000;
 
@@ -139,6 +140,9 @@ export class MemoryBroker {
           type: 'found',
           offset: 'at' in request && request.at === 'begin' ? 0 : this.log(id(Number(actor.split('/')[1]))).length,
         };
+      // Declares the queue that tracks dead letters for retention, which a test does not have.
+      case 'queueRequest':
+        return { type: 'queueReply', reply: {} };
       case 'findLeader':
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':
