@@ -23,6 +23,9 @@ const FETCH_BYTES_MIN = 200;
 /** The first release in which KIP-848 is generally available, 2.12, in the format of `rd_kafka_version()`. */
 const LIBRDKAFKA_WITH_KIP_848 = 0x02_0c_00_00;
 
+/** Old releases of confluent-kafka have no wheels for the latest Python. */
+const DISTRIBUTION_PYTHON = '/usr/bin/python3';
+
 export interface ConsumerOptions {
   /** Versions of confluent-kafka to run beside the one that `python3` has. */
   readonly librdkafka?: readonly string[];
@@ -41,7 +44,7 @@ export function installConsumers(options: ConsumerOptions, say: (text: string) =
   const { librdkafka: versions = [], debug = false } = options;
   mkdirSync(TOOLS, { recursive: true });
   const pythons = versions.map((version) =>
-    pythonWith(TOOLS, `confluent-kafka-${version}`, [`confluent-kafka==${version}`], say),
+    pythonWith(TOOLS, `confluent-kafka-${version}`, [`confluent-kafka==${version}`], say, DISTRIBUTION_PYTHON),
   );
   const programs = [...['python3', ...pythons].flatMap((python) => librdkafka(python, debug)), ...java(debug, say)];
   // Two consumers of the same version would share a group, and each would see only some partitions.

@@ -1,5 +1,5 @@
 /** The Kafka clients under test: installs each into a cache folder and gives the command that starts its driver. */
-import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { installClients, KAFKA_TOOLS, once, run } from '../../bench/kafka/tools.ts';
 import type { Run } from './stage.ts';
@@ -79,13 +79,16 @@ export function pythonWith(
   name: string,
   packages: readonly string[],
   say: (text: string) => void,
+  python = 'python3',
 ): string {
   const environment = join(folder, name);
   const program = join(environment, 'bin', 'python');
-  if (!existsSync(program)) {
+  const installed = join(environment, 'installed');
+  if (!existsSync(installed)) {
     say(`installing ${name} into ${folder}`);
-    run('python3', ['-m', 'venv', environment]);
+    run(python, ['-m', 'venv', '--clear', environment]);
     run(program, ['-m', 'pip', 'install', '-q', ...packages]);
+    writeFileSync(installed, '');
   }
   return program;
 }
