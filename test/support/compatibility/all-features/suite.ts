@@ -169,16 +169,19 @@ export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'fol
   checkMqtt(test);
 }
 
+/** A topic has `keepUnconsumed` only if a user has chosen it. */
+const isRequired = (key: string): boolean => !key.endsWith('.settings.keepUnconsumed:boolean');
+
 function checkInterfaces(test: TestFn, recorded: Recorded): void {
   test.serial('commands keep their exit codes and JSON keys', async (t) => {
-    t.deepEqual(missingNames(recorded.commands, await commandKeys(root, nodes)), []);
+    t.deepEqual(missingNames(recorded.commands, await commandKeys(root, nodes)).filter(isRequired), []);
   });
 
   test.serial('every route of the admin API keeps its status and keys, and metrics their names', async (t) => {
     const differences = await responseCheck(nodes.api.url);
     const undocumented: string[] = [];
     const keys = await apiKeys(nodes, (...response) => undocumented.push(...differences(...response)));
-    t.deepEqual(missingNames(recorded.api, keys), []);
+    t.deepEqual(missingNames(recorded.api, keys).filter(isRequired), []);
     t.deepEqual(undocumented, []);
     // A metric appears with its first sample. The validator's count of this rejection is the only plugin counter.
     await t.throwsAsync(nodes.api('POST /topics/JSON/messages', { messages: [{ value: 'invalid' }] }));
