@@ -5,7 +5,7 @@
  * entry has the offset -1 until then.
  */
 
-import { denyIndirect, denyMapping, onTopic } from '../../../src/core/access/indirect.ts';
+import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Consumer, EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/core/routing/retained-index.ts';
 import { appOfTopic } from '../../../src/model/app.ts';
@@ -46,6 +46,7 @@ import { RetainedShares } from './retained-shares.ts';
 import { RetainedSuccession } from './retained-succession.ts';
 import { RETAINED_QUEUE, type Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
+import { RETAINED_OWNER, WithheldRetained } from './withheld-retained.ts';
 
 /** A smaller store is snapshotted in the form that earlier releases read. */
 const PACKED_FROM = 100_000;
@@ -93,7 +94,7 @@ const recordOf = ({
 };
 
 export class RetainedStore implements Consumer {
-  readonly owner = 'retained';
+  readonly owner = RETAINED_OWNER;
   readonly credit = { messages: 0, bytes: 0 };
   readonly succession: RetainedSuccession;
   readonly #environment: Environment;
@@ -107,6 +108,7 @@ export class RetainedStore implements Consumer {
   readonly #charge: HeapCharge;
   #queries: { readonly afterProcessed: number; readonly answer: () => void }[] = [];
   readonly #unsaved: UnsavedRetained;
+  #withheld: WithheldRetained | undefined;
   /** Tells the copies of values that came through memory apart. Negative, so that it is no offset. */
   #lastSaved = 0;
   #isStopping = false;
@@ -156,6 +158,7 @@ export class RetainedStore implements Consumer {
     if (!queue.ok) return queue.fault;
     this.#queue = queue.value;
     this.#queue.isDerived = true;
+    this.#withheld = new WithheldRetained(this.#environment, queue.value, () => this.#returnWithheld());
     this.succession.start();
     queue.value.subscribe(this);
     this.#work();
@@ -233,6 +236,7 @@ export class RetainedStore implements Consumer {
     const name = this.#sources.nameOf(0, message.key)?.text;
     const sourceLog = host.topics.get(message.topic)?.partitions[0];
     if (name === undefined || sourceLog === undefined) return;
+    this.#withheld?.discard(name);
     if (!message.value?.length) this.succession.noteDeleted(name);
     if (!this.#unsaved.has(name) && this.#index.get(name) === undefined) {
       if (!message.value?.length) return;
@@ -291,7 +295,14 @@ export class RetainedStore implements Consumer {
     return isMemoryLow && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
   }
 
+  /** Waits while messages are pending, because a newer one among them would be processed before a returned one. */
+  #returnWithheld(): void {
+    // The waiting queries must not take the returned messages for their own backlog.
+    if (this.#pending.length === 0) this.#processed -= this.#withheld?.returnAllowed() ?? 0;
+  }
+
   #afterBacklog(answer: () => void): void {
+    if (this.#withheld?.haveRulesChanged) this.#returnWithheld();
     this.#queries.push({ afterProcessed: this.#processed + this.#backlog, answer });
     this.drained();
   }
@@ -403,11 +414,12 @@ export class RetainedStore implements Consumer {
   #work(): void {
     let count = 0;
     for (const { delivery, message } of this.#pending) {
-      if (!this.#process(message, delivery.tag)) break;
+      if (!this.#process(message, delivery)) break;
       count++;
     }
     // A change of the queue between two records would put a checkpoint between them.
-    for (const { delivery } of this.#pending.slice(0, count)) this.#queue?.remove(delivery.position);
+    for (const { delivery } of this.#pending.slice(0, count))
+      if (!this.#withheld?.has(delivery.position)) this.#queue?.remove(delivery.position);
     this.#processed += count;
     if (this.size >= PACKED_FROM) this.#environment.host.features.enable('packedRetained');
     this.#pending = this.#pending.slice(count);
@@ -419,7 +431,7 @@ export class RetainedStore implements Consumer {
   }
 
   /** Returns false if the message must wait, because too many moves are pending. */
-  #process(message: StoredMessage, prefix: number): boolean {
+  #process(message: StoredMessage, { tag: prefix, position }: Delivery): boolean {
     const { topic, log, logOffset: offset, headers } = message;
     const name = this.#sources.nameOf(prefix, message.key)?.text;
     const target = this.#sources.retainedTopic;
@@ -431,7 +443,8 @@ export class RetainedStore implements Consumer {
         this.#environment.host.propose(recordOf({ ...current, topic, log, offset }), DEFERRED);
       return true;
     }
-    if (!this.#retain(message, name, target)) return false;
+    this.#withheld?.discard(name);
+    if (!this.#withheld?.takes(name, topic, position) && !this.#retain(message, name, target)) return false;
     if (message.value?.length) this.#shares.arrived(name);
     return true;
   }
@@ -440,9 +453,7 @@ export class RetainedStore implements Consumer {
     const { host, options, security } = this.#environment;
     const { topic, log, logOffset: offset, headers } = message;
     const current = this.#index.get(name);
-    const denial =
-      denyMapping(security, host.topics.get(topic), 'publish', { type: 'mqtt', name }) ??
-      denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
+    const denial = denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
     if (denial !== null) {
       noteRefusal(host.context, 'retained', name, denial);
       return true;

@@ -399,3 +399,43 @@ test.serial(
     t.is(String((await until(async () => (await reader.get('back')) || undefined)).content), 'withheld');
   },
 );
+
+test.serial("the latest retained values wait for the mapping's user, also across a restart", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'callboard-indirect-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const stored = { data: folder, 'topics.engine': 'local' } as const;
+  let broker = await start(stored);
+  t.teardown(() => broker.stop());
+  const right = rule('owner', 'all mqtt lamps/#');
+  const send = (...pairs: string[]) =>
+    broker.client.producer().sendBatch(
+      pairs.map((pair) => ({
+        topic: 'lamps',
+        key: pair.charAt(0),
+        value: pair.slice(2),
+        headers: { 'mqtt.retain': '1' },
+      })),
+    );
+  const expectRetained = async (...expected: string[]) => {
+    const device = await broker.admin.mqtt();
+    await device.subscribe('#');
+    t.deepEqual((await device.take(expected.length)).sort(), expected);
+    await device.expectNothing();
+  };
+  const owner = await broker.user('owner', 'all topic', 'all mqtt lamps/#');
+  await owner.http('POST /topics', { name: 'lamps', settings: { mqttPrefix: 'lamps' } });
+  await expectRetained();
+  await send('a=old', 'b=old');
+  await expectRetained('lamps/a=old', 'lamps/b=old');
+  await broker.access.removeRules([right]);
+  await send('a=1', 'b=', 'c=1', 'a=2', 'd=1');
+  await (await broker.admin.mqtt()).publish('other', 'passes', { retain: true });
+  await expectRetained('other=passes');
+  await broker.stop();
+
+  broker = await start(stored);
+  await expectRetained('other=passes');
+  await broker.access.addRules([right]);
+  await send('d=2');
+  await expectRetained('lamps/a=2', 'lamps/c=1', 'lamps/d=2', 'other=passes');
+});
