@@ -165,9 +165,9 @@ export class QueueCalls {
     );
     const collect = gather<QueueReport>(queues.length, (reports) => commit({ call: 'listQueues', queues: reports }));
     for (const [index, queue] of queues.entries()) {
-      const report = (end: number): void => {
+      const report = (end: number, begin = 0): void => {
         const workers = this.consumers.workers.of(queue, this.#engine.now);
-        const counts = { ...this.#report(queue, end), workerCount: workers.length };
+        const counts = { ...this.#report(queue, end, begin), workerCount: workers.length };
         if (name === undefined || brief) collect(index, counts);
         else if (counts.ready + counts.leased + counts.delayed + counts.parked === 0)
           collect(index, { ...counts, workers });
@@ -176,7 +176,7 @@ export class QueueCalls {
             collect(index, { ...counts, workers, ...(oldest !== undefined && { oldestTimestamp: oldest }) }),
           );
       };
-      this.#catchUp(queue, { respond: () => report(0), recheck }, report);
+      this.#findBounds(queue, { respond: () => report(0), recheck }, report);
     }
   }
 
@@ -290,9 +290,28 @@ export class QueueCalls {
       );
   }
 
-  #report(queue: Queue, end: number): QueueReport {
+  /** Like {@link #catchUp}, and also passes on the partition's first offset. */
+  #findBounds(
+    queue: Queue,
+    caller: Pick<Caller, 'respond' | 'recheck'>,
+    then: (end: number, begin: number) => void,
+  ): void {
+    const { backlog } = queue.window;
+    const catchUp = (begin: number): void => this.#catchUp(queue, caller, (end) => then(end, begin));
+    if (backlog.indexed) catchUp(0);
+    else
+      this.#engine.reader.find(backlog.log, 'begin', (found) => {
+        if (found.type === 'found') catchUp(found.offset);
+        else
+          caller.respond(
+            this.#engine.state.has(queue) && !queue.isDormant ? found.fault : this.#engine.whyDeleted(queue),
+          );
+      });
+  }
+
+  #report(queue: Queue, end: number, begin = 0): QueueReport {
     const parkedReason = this.#engine.deadLetters.parkedReason(queue);
-    return { ...queue.report(end, this.#engine.state.bindingsOf(queue)), ...(parkedReason && { parkedReason }) };
+    return { ...queue.report(end, this.#engine.state.bindingsOf(queue), begin), ...(parkedReason && { parkedReason }) };
   }
 
   /** Returns true if the request waits for its undo entry. It then starts again, without the id if no entry can be stored. */
@@ -386,7 +405,9 @@ export class QueueCalls {
         );
         break;
       case 'describeQueue':
-        caughtUp((end) => ({ call, report: this.#report(queue, end), partitionsAtStart: queue.partitionsAtStart }));
+        this.#findBounds(queue, caller, (end, begin) =>
+          commit({ call, report: this.#report(queue, end, begin), partitionsAtStart: queue.partitionsAtStart }),
+        );
         break;
       case 'purgeQueue':
         this.#catchUp(queue, caller, (end) => this.#purge(queue, end, request, caller));

@@ -92,6 +92,14 @@ export class PartitionBacklog {
     return Math.max(0, end - this.next - (this.holes?.size ?? 0)) + (this.returned?.size ?? 0);
   }
 
+  /** How many unfinished offsets precede `offset`, which may lie below `next`. */
+  lengthBefore(offset: number): number {
+    return this.rangesUpTo(offset).reduce(
+      (sum, [first, last]) => sum + Math.max(0, Math.min(last + 1, offset) - first),
+      0,
+    );
+  }
+
   /** The log has lost its records from `end` on. */
   truncate(end: number): void {
     if (this.next < DEFERRED_START) this.next = Math.min(this.next, end);

@@ -385,25 +385,49 @@ export class Queue {
     if (total === 'dropped' && messages > 0) this.changed = true;
   }
 
-  /** @param end the end offset of a partition queue's partition. */
-  countsUpTo(end: number): Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'scheduled' | 'parked'> {
+  /**
+   * Leaves out the waiting messages whose records retention has deleted. They stay in the queue until a consumer reaches
+   * them, because an undo may bring their records back.
+   * @param end the end offset of a partition queue's partition.
+   * @param begin the first offset of that partition.
+   */
+  countsUpTo(end: number, begin = 0): Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'scheduled' | 'parked'> {
     const { backlog, counts, shelves } = this.window;
+    let ready = this.ready + (backlog.indexed ? 0 : backlog.lengthUpTo(end));
+    let delayed = counts.delayed + (shelves?.retrying.length ?? 0);
+    if (begin > 0 && !backlog.indexed) {
+      ready -= backlog.lengthBefore(Math.min(begin, end));
+      for (const { entry, state } of this.window.slots) {
+        if (entry.logOffset >= begin) continue;
+        if (state === 'ready' || state === 'blocked') ready--;
+        else if (state === 'delayed') delayed--;
+      }
+    }
     return {
-      ready: this.ready + (backlog.indexed ? 0 : backlog.lengthUpTo(end)),
+      ready: Math.max(0, ready),
       leased: counts.leased,
-      delayed: counts.delayed + (shelves?.retrying.length ?? 0),
+      delayed,
       ...(shelves?.delayed.length && { scheduled: shelves.delayed.length }),
       parked: counts.parked + this.parkedOnShelves,
     };
   }
 
-  report(end: number, bindings: readonly TopicId[]): QueueReport {
+  report(end: number, bindings: readonly TopicId[], begin = 0): QueueReport {
     const { backlog, shelves, deferredFrom, firstPosition } = this.window;
     let start = backlog.peek()?.position ?? (backlog.indexed ? (backlog.lanes.at(-1)?.end ?? 0) : 0);
     start = Math.min(start, firstPosition);
     for (const shelf of shelves?.all ?? []) start = Math.min(start, deferredFrom, firstOf(shelf));
     const { ref: queue, id, settings, consumerCount: consumers } = this;
-    return { queue, id, settings, ...this.countsUpTo(end), consumers, start, bindings, totals: { ...this.totals } };
+    return {
+      queue,
+      id,
+      settings,
+      ...this.countsUpTo(end, begin),
+      consumers,
+      start,
+      bindings,
+      totals: { ...this.totals },
+    };
   }
 
   checkInvariants(): void {

@@ -65,6 +65,16 @@ test('the records vanish at once, and the undo brings them and the inherited set
   t.is((await admin.describeTopic('clicks')).topic.settings.retentionMs, 30 * 86_400_000);
 });
 
+test('a queue without a worker does not count deleted records, and gets them back with the undo', async (t) => {
+  await aged('views', { keepUnconsumed: false });
+  await admin.queues.declare('tally', { topics: 'views' });
+  const mistake = await run('topic alter views --set retentionMs=7');
+  t.is((await admin.queues.describe('tally')).ready, 0);
+  t.like(JSON.parse((await run('queue counts tally --json')).text), { waiting: 0 });
+  await run(undoOf(mistake));
+  t.is((await admin.queues.describe('tally')).ready, 3);
+});
+
 test('raising the retention again shows no record, and the undo still does', async (t) => {
   await aged('emptied');
   const mistake = await run('topic alter emptied --set retentionMs=7');
