@@ -136,7 +136,8 @@ export class Setup {
       const hint = `Job queue ${name} does not exist yet, or the user has no right on it. Create it as a user who may, or grant the missing right.`;
       throw code === 'TOPIC_DENIED' ? new CallboardError(code, message, { hint }) : error;
     };
-    if (topic === undefined) await ensureJobTopic(connection, topics, name).catch(explain);
+    // A declaration creates the topic only if it names the setting `jobs`.
+    if (topic === undefined && !settings.jobs) await ensureJobTopic(connection, topics, name).catch(explain);
     const definition = await admin.queues.declare(name, { topics: name, settings }).catch((error) => {
       if (isNew) explain(error);
       if (Object.keys(settings).length > 0 || !isDenied(error)) throw error;

@@ -112,11 +112,12 @@ export class QueueAdmin {
     const indexesBacklog =
       options.from && from !== 'end' && (needsIndex(settings) || (await this.#isIndexed(name, options)));
     if (indexesBacklog && from === 'begin') from = WHOLE_BACKLOG;
-    const names = topicNames(options.topics);
-    if (settings.jobs)
-      for (const topic of names) await ensureJobTopic(this.#connection, this.#topics, topic, { timeoutMs, signal });
     const found = await Promise.all(
-      names.map((topic) => this.#topics.refresh(topic, { create: true, timeoutMs, signal })),
+      topicNames(options.topics).map((topic) =>
+        settings.jobs
+          ? ensureJobTopic(this.#connection, this.#topics, topic, { timeoutMs, signal })
+          : this.#topics.refresh(topic, { create: true, timeoutMs, signal }),
+      ),
     );
     const topics = found.map(({ id }) => id);
     if (indexesBacklog && this.#connection.greeting?.features.includes(INDEXED_START) === false) {
