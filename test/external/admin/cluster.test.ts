@@ -111,6 +111,13 @@ needs('prometheus').serial(
       );
     await api('POST /queues', { name: 'work', topics: ['orders'] });
     await api('POST /topics', { name: 'work.dlq', partitions: 1 });
+    await api('POST /topics', {
+      name: 'brief',
+      partitions: 1,
+      settings: { retentionMs: 1_000, keepUnconsumed: false },
+    });
+    await api('POST /queues', { name: 'brief', topics: ['brief'], settings: { lengthMax: 1, deadLetterTopic: '' } });
+    await api.send('brief', ['pushed out', 'expired']);
     await api('GET /topics/orders/messages');
     const backups = await mkdtemp(join(tmpdir(), 'callboard-backups-'));
     t.teardown(() => rm(backups, { recursive: true }));

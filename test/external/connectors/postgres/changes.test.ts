@@ -79,7 +79,7 @@ withServer(
     await caughtUp('visits');
     await admin.pauseConnector('visits');
     await send('visits', rowsOf(3, 2));
-    await admin.alterTopic('visits', { settings: { retentionMs: 1 } });
+    await admin.alterTopic('visits', { settings: { retentionMs: 1, keepUnconsumed: false } });
     await until(async () => (await admin.offsets('visits', 'begin'))[0]?.offset === 5);
     await admin.resumeConnector('visits');
     await status('visits', ({ missed }) => missed === 3);
