@@ -171,7 +171,9 @@ export function nativeKinds(site: Site, client: Client, impatient: Client): Reco
       },
     },
     priorityQueues: {
-      ...named('urgent', 10, (name) => admin.queues.declare(name, { topics: 'jobs', settings: { priorityMax: 3 } })),
+      ...named('urgent', 10, (name) =>
+        admin.queues.declare(name, { topics: 'jobs', from: 'end', settings: { priorityMax: 3 } }),
+      ),
       load: () => producer.sendBatch(BACKLOG.map((value) => ({ topic: 'jobs', value }))),
       check() {
         return each(this.added as string[], 20, async (queue) => {
