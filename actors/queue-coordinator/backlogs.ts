@@ -18,7 +18,7 @@ import {
 } from '../../src/model/dependents.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { deadLettersIn, type Holder, isShareGroup, tracksDeadLetters } from '../../src/model/holders.ts';
-import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
@@ -104,10 +104,11 @@ class BacklogCount {
   }
 
   *run(): Generator<void, Backlogs> {
-    const { state, extensions } = this.#engine;
+    const { state, extensions, client } = this.#engine;
     const natives: Dependent[] = [];
     const amqp: Dependent[] = [];
     const popGroups: string[] = [];
+    const parts: [string, TopicId, PartitionIndex][] = [];
     const hasTotals = this.#hasAllInSpans(MQTT_EXTENSION);
     const sessions = {
       kind: 'mqtt session' as const,
@@ -132,6 +133,8 @@ class BacklogCount {
       if (extension === undefined) {
         const dependent = this.#native(queue);
         if (dependent !== null) natives.push(dependent);
+        if (dependent?.kind === 'queue' && 'topic' in ref && client.topics.get(ref.topic)?.grownAt !== undefined)
+          parts.push([ref.name, ref.topic, ref.partition]);
         if (dependent !== null && isPopQueue(ref, settings)) popGroups.push(ref.name);
         continue;
       }
@@ -150,7 +153,7 @@ class BacklogCount {
       ...foldDependents(amqp),
       ...(sessions.consumers ? [sessions] : []),
     ];
-    return { dependents, lowest: [...this.#lowest], popGroups, isEstimate: this.#isEstimate };
+    return { dependents, lowest: [...this.#lowest], popGroups, parts, isEstimate: this.#isEstimate };
   }
 
   /** The queues that read a topic of the query until it was deleted, and still exist. */

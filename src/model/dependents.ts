@@ -1,4 +1,5 @@
 /** What depends on a topic, a queue or a group, and how much of it each dependent has yet to consume. */
+import { groupBy } from './collections.ts';
 import type { PartitionId, PartitionIndex, TopicId } from './ids.ts';
 import type { ConsumerKind, Effect, Impact } from './impact.ts';
 
@@ -54,6 +55,21 @@ export interface Backlogs {
   readonly lowest: readonly (readonly [log: PartitionId, offset: number])[];
   readonly popGroups?: readonly string[];
   readonly isEstimate?: boolean;
+  /** The partitions that each queue has begun to read, in the topics that have gained partitions. */
+  readonly parts?: readonly (readonly [queue: string, topic: TopicId, partition: PartitionIndex])[];
+}
+
+/** A queue has no part in an added partition until a consumer reads there, and so needs all of its records. */
+export function unstartedBacklogs(parts: NonNullable<Backlogs['parts']>, spans: readonly OffsetSpan[]): Backlogs {
+  const unread = [...groupBy(parts, ([queue, topic]) => `${topic}/${queue}`).values()].flatMap((own) => {
+    const [[name, topic]] = own;
+    const started = new Set(own.map(([, , partition]) => partition));
+    return spans.flatMap((span) => (span.topic === topic && !started.has(span.partition) ? { name, span } : []));
+  });
+  return {
+    dependents: unread.map(({ name, span }) => ({ kind: 'queue', name, unconsumed: span.before - span.begin })),
+    lowest: unread.map(({ span }) => [span.log, span.begin]),
+  };
 }
 
 /** Adds up the entries that have the same kind and name. */

@@ -15,6 +15,7 @@ import {
   mergeDependents,
   NO_ANSWER,
   type OffsetSpan,
+  unstartedBacklogs,
 } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { deadLetterOwners, holderText } from '../../../src/model/holders.ts';
@@ -204,7 +205,8 @@ export class Survey {
         askGroupCoordinator(context, key, { call: 'groups', backlogs: { ...query, popGroups } }, 0, then, deadline),
       `A group coordinator ${NO_ANSWER}, so some groups may be missing, and plugins and connectors counted too high.`,
     )).flatMap((reply) => (reply as GroupsReply).backlogs ?? []);
-    const answers = [...ofQueues, ...ofGroups];
+    const parts = ofQueues.flatMap((answer) => answer.parts ?? []);
+    const answers = [...ofQueues, ...ofGroups, unstartedBacklogs(parts, query.spans)];
     if (answers.some(({ isEstimate }) => isEstimate)) this.note('The counts of large backlogs are estimates.');
     const dependents = answers.flatMap((answer) => answer.dependents);
     const others = this.#componentsWithoutOffsets(query, dependents);

@@ -145,6 +145,8 @@ test.serial('a queue keeps the messages of a partition that was added while its 
     t.deepEqual(yield* site.broker.send([message]), ['late']);
     yield* site.cluster.sleep(LATER_MS);
     t.is(yield* site.stored(topic), 1);
+    const { dependents } = yield* site.call({ call: 'dependents', of: 'topic', name: 'orders' });
+    t.deepEqual(dependents, [{ kind: 'queue', name: 'orders', unconsumed: 1 }]);
     yield* site.call({ call: 'dropQueue', name: 'orders' });
     yield* site.call({ call: 'alterSettings', changes: [{ key: 'undo.keepMs', value: '0' }], validateOnly: false });
     yield* site.cluster.sleep(60_000);
