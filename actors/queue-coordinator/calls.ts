@@ -3,6 +3,7 @@
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { keyOf } from '../../src/core/delivery/queue-state.ts';
+import { makeWay } from '../../src/core/delivery/suspects.ts';
 import { WORKER_CLOSED } from '../../src/model/attempt-history.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import type { BacklogQuery } from '../../src/model/dependents.ts';
@@ -42,6 +43,8 @@ import {
   RETURN_COMMAND,
   REVIEW_COMMAND,
   type ReturnCommand,
+  SUSPECT_COMMAND,
+  type SuspectNotice,
 } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { checkResultsTopic } from './job-records.ts';
@@ -115,6 +118,8 @@ export class QueueCalls {
     const extension = this.#engine.extensions.get(name);
     if (name === PROBE_COMMAND) respond({ call: 'queueCommand', result: null });
     else if (name === COPIES_COMMAND) respond({ call: 'queueCommand', result: this.#copies.measure() });
+    else if (name === SUSPECT_COMMAND)
+      respond({ call: 'queueCommand', result: this.#makeWay(command as SuspectNotice) });
     else if (name === POP_USE_COMMAND)
       commit({ call: 'queueCommand', result: this.popExpiry.areInUse(command as PopGroup[]) });
     else if (name === REVIEW_COMMAND)
@@ -136,6 +141,18 @@ export class QueueCalls {
       extension.command(command, from, (result) =>
         respond(result.ok ? { call: 'queueCommand', result: result.value } : result.fault),
       );
+  }
+
+  #makeWay({ part, ...consumer }: SuspectNotice): boolean {
+    const { state, client } = this.#engine;
+    const own = state.find(part);
+    let mustWait = false;
+    for (const queue of state.named(part.name)) {
+      const after = (ms: number, run: () => void): unknown =>
+        client.after(ms, () => (state.find(queue.ref) === queue ? run() : queue.pausedOwners?.clear()));
+      if (queue !== own && makeWay(queue, consumer, after)) mustWait = true;
+    }
+    return mustWait;
   }
 
   #keptParts(command: unknown): unknown {

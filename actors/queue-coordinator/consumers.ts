@@ -163,10 +163,15 @@ export class Consumers {
       uncommitted: request.uncommitted === true,
       takesRuns: request.takesRuns === true,
       reportsStarts: request.reportsStarts === true,
+      isBusy: request.isBusy === true,
       names: request.names && new Set(request.names.map((name) => digestOf(encoder.encode(name)))),
       denial: recheck,
-      deliver: (messages, stored) =>
-        close({ ...empty, leases: leasesOf(messages), ...(raw ? { batches: batchesOf(stored) } : { messages }) }),
+      deliver: (messages, stored) => {
+        const leases = leasesOf(messages);
+        const isSuspect = queue.suspects?.some(({ entry }) => entry.position === leases[0]?.first);
+        const content = raw ? { batches: batchesOf(stored) } : { messages };
+        close({ ...empty, leases, ...content, ...(isSuspect && { isSuspect }) });
+      },
       drained: () => waited && close(empty),
       cancelled: close,
     };

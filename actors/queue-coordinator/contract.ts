@@ -4,13 +4,14 @@
  */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { Client } from '../../src/core/delivery/suspects.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Holders } from '../../src/model/erasure.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Holder } from '../../src/model/holders.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { Delivery, PartitionQueueRef, QueueSettings } from '../../src/model/queue.ts';
+import type { Delivery, PartitionQueueRef, QueueRef, QueueSettings } from '../../src/model/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 
@@ -31,6 +32,14 @@ export const POP_USE_COMMAND = 'popUse';
 
 /** In place of an extension's name: the command is a `BacklogQuery`, and the result its `Backlogs`. */
 export const BACKLOGS_COMMAND = 'backlogs';
+
+/** In place of an extension's name: the command is a {@link SuspectNotice}, and the result says whether the suspect must wait. */
+export const SUSPECT_COMMAND = 'suspect';
+
+/** A consumer is about to get a suspect from this part of a named queue. */
+export interface SuspectNotice extends Client {
+  readonly part: QueueRef;
+}
 
 /** In place of an extension's name: the command is a {@link ReturnCommand}, and the result is {@link Returned}. */
 export const RETURN_COMMAND = 'return';

@@ -19,8 +19,8 @@ import { managementAction, vhostRecord } from '../../src/protocols/native/calls/
 import { type Shape, ValidationContext } from '../../src/protocols/native/shape.ts';
 import type { AmqpRequest } from '../../src/requests/amqp.ts';
 import { AMQP_EXTENSION } from '../amqp/contract.ts';
+import { askCoordinator } from './ask-queue-coordinator.ts';
 import { updateDocument } from './named-queues/parts.ts';
-import { askCoordinator } from './queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 const DOCUMENT_CHARS_MAX = 8_192;

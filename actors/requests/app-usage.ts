@@ -10,7 +10,7 @@ import { gather } from '../messaging/gather.ts';
 import type { PartitionRequest, PartitionResponse, Reclaim } from '../partition/contract.ts';
 import { COPIES_COMMAND } from '../queue-coordinator/contract.ts';
 import { SCHEDULERS } from '../scheduler/contract.ts';
-import { askBriefly } from './queues.ts';
+import { askBriefly } from './ask-queue-coordinator.ts';
 import type { RequestContext } from './request-context.ts';
 import { askScheduler } from './scheduling.ts';
 

@@ -17,8 +17,8 @@ import { queueLogsInUse } from '../delivery/in-use.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { REVIEW_COMMAND } from '../queue-coordinator/contract.ts';
 import { SCHEDULERS } from '../scheduler/contract.ts';
+import { askCoordinator } from './ask-queue-coordinator.ts';
 import { askQueues, sourcesOf, updateDocument } from './named-queues/parts.ts';
-import { askCoordinator } from './queues.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import { askScheduler } from './scheduling.ts';
 

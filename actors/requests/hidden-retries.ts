@@ -8,8 +8,8 @@ import {
 import type { QueueReply } from '../../src/requests/queues.ts';
 import type { DescribeTopicReply } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
+import { askBriefly } from './ask-queue-coordinator.ts';
 import { groupCall } from './groups.ts';
-import { askBriefly } from './queues.ts';
 import { type Done, gatherWhole, NO_HOLDS, type RequestContext } from './request-context.ts';
 
 const failureTopicsOf = (name: string): string[] => [

@@ -5,7 +5,7 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RETAINED_SCOPE, START_MQTT } from '../mqtt/contract.ts';
-import { askBriefly } from './queues.ts';
+import { askBriefly } from './ask-queue-coordinator.ts';
 import type { RequestContext } from './request-context.ts';
 
 /** Each shard asks once. */

@@ -10,7 +10,7 @@ import { quoteShort } from '../../src/model/text.ts';
 import type { MqttReply, MqttRequest } from '../../src/requests/mqtt.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
-import { askCoordinator } from './queues.ts';
+import { askCoordinator } from './ask-queue-coordinator.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 /**

@@ -1,7 +1,6 @@
-/** Sends queue requests to the leaders of their coordinators. */
+/** Finds the coordinators that a queue request is for. */
 
-import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { stateRefusal, unreadRefusal } from '../../src/model/ownership.ts';
 import { queueProtection } from '../../src/model/protection.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
@@ -10,18 +9,10 @@ import type { QueueReply, QueueRequest, SettleRequest } from '../../src/requests
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
-import { MQTT_EXTENSION } from '../mqtt/contract.ts';
-import {
-  NO_REPLY,
-  type QueueCoordinatorRequest,
-  type QueueCoordinatorResponse,
-  queueCoordinatorAddress,
-  RETURN_MS_MAX,
-} from '../queue-coordinator/contract.ts';
-import { holdIfMoving, sendAfterMove } from './moving-coordinators.ts';
-import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
-
-const BRIEF_MS_MAX = 2_000;
+import { NO_REPLY, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
+import { askBriefly, askCoordinator } from './ask-queue-coordinator.ts';
+import { type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { acquireFromPart } from './suspects.ts';
 
 export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
   const respond = (reply: Result<QueueReply>): void =>
@@ -40,11 +31,12 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
     askCoordinator(context, coordinatorOfScope(request.scope), request, respond);
   else if (request.call === 'settle' && request.silent) tellCoordinator(context, request, done);
   else if ('topic' in request.queue)
-    context.topics.locate(request.queue, (log) =>
-      log.ok
-        ? askCoordinator(context, coordinatorOfPartition(log.value), request, respond, rightsVersion)
-        : respond(log),
-    );
+    context.topics.locate(request.queue, (partition) => {
+      if (!partition.ok) return respond(partition);
+      const log = coordinatorOfPartition(partition.value);
+      if (request.call === 'acquire') acquireFromPart(context, log, request, respond, rightsVersion);
+      else askCoordinator(context, log, request, respond, rightsVersion);
+    });
   else
     askCoordinator(
       context,
@@ -81,14 +73,6 @@ function tellCoordinator(context: RequestContext, ask: SettleRequest, done: Done
   done(null, NO_HOLDS);
 }
 
-const waitOf = (request: QueueRequest): number => ('waitMs' in request ? request.waitMs : 0);
-
-/** A protocol's command has an origin if its messages may be intercepted. */
-const isPublishing = (request: QueueRequest): boolean =>
-  request.call === 'enqueue' ||
-  request.call === 'addJobs' ||
-  (request.call === 'queueCommand' && 'origin' in Object(request.command));
-
 function withOrigin(context: RequestContext, request: QueueRequest): QueueRequest {
   const publishes = request.call === 'enqueue' || request.call === 'addJobs';
   if (!publishes || !context.plugins?.mayIntercept || context.origin === undefined) return request;
@@ -118,88 +102,4 @@ function trace(context: RequestContext, request: QueueRequest, done: Done): void
     askBriefly(context, log, request, (reply) =>
       settle(index, reply.ok ? (reply.value as { result: CoordinatorTraces }).result : { traces: [], complete: false }),
     );
-}
-
-/** For administration, which one slow coordinator must not hold up. */
-export function askBriefly(
-  context: RequestContext,
-  log: PartitionId,
-  ask: QueueRequest,
-  then: (reply: Result<QueueReply>) => void,
-  deadline = context.monotonic() + BRIEF_MS_MAX,
-): void {
-  context.actor.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
-    leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    { type: 'queueRequest', ask },
-    (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
-    deadline,
-  );
-}
-
-/** Follows a coordinator that moves as planned. MQTT connections do that themselves, to resume their sessions first. */
-export function askCoordinator(
-  context: RequestContext,
-  log: PartitionId,
-  call: QueueRequest,
-  then: (reply: Result<QueueReply>) => void,
-  rightsVersion = context.security.version,
-): void {
-  const startedAt = context.monotonic();
-  const waitMs = waitOf(call);
-  const follows = call.call !== 'queueCommand' || call.extension !== MQTT_EXTENSION;
-  const answered = (reply: Result<QueueReply>): void => {
-    if (reply.ok || !reply.fault.moved || !follows || context.monotonic() >= startedAt + waitMs + RETURN_MS_MAX)
-      then(reply);
-    else sendAfterMove(context, log, sendLate);
-  };
-  const sendLate = (): void => {
-    const leftMs = Math.max(0, Math.ceil(startedAt + waitMs - context.monotonic()));
-    if (call.call !== 'acquire') askOnce(context, log, call, answered, rightsVersion);
-    else if (context.isClosing?.()) then(failed('SHUTTING_DOWN', 'the connection is being closed'));
-    else askOnce(context, log, { ...call, waitMs: Math.min(waitMs, leftMs) }, answered, rightsVersion);
-  };
-  if (!holdIfMoving(context, log, sendLate)) askOnce(context, log, call, answered, rightsVersion);
-}
-
-function askOnce(
-  context: RequestContext,
-  log: PartitionId,
-  call: QueueRequest,
-  then: (reply: Result<QueueReply>) => void,
-  rightsVersion: number | undefined,
-): void {
-  const waitMs = waitOf(call);
-  const principal = (call.call === 'acquire' && call.declare?.principal) || context.principal?.();
-  const origin = call.call === 'acquire' ? context.origin?.() : undefined;
-  const worker = origin && { origin: principal ? { ...origin, user: principal.user } : origin };
-  const number = context.actor.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
-    leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    {
-      type: 'queueRequest',
-      ask: call,
-      ...(principal && { principal }),
-      ...(rightsVersion !== undefined && { rightsVersion }),
-      ...worker,
-    },
-    (response) => {
-      context.leasingPolls.delete(cancel);
-      then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault });
-    },
-    context.monotonic() + waitMs + RESPONSE_MS_MAX + (isPublishing(call) ? (context.plugins?.interceptMs ?? 0) : 0),
-  );
-  const cancel = (): void => abandon(context, log, call, number);
-  if (waitMs > 0) context.leasingPolls.add(cancel);
-}
-
-/** The response may be on its way, and its leases would hide their messages unless the caller releases them. */
-function abandon(context: RequestContext, log: PartitionId, poll: QueueRequest, number: number): void {
-  const { actor, metadata } = context;
-  const fail = (): void => actor.fail(number, fault('SHUTTING_DOWN', 'the connection is being closed'));
-  if (poll.call !== 'acquire' || poll.owner === undefined) {
-    fail();
-    return;
-  }
-  actor.alarm(context.monotonic() + BRIEF_MS_MAX, fail);
-  const ask = { call: 'cancelAcquire', queue: poll.queue, owner: poll.owner, abandoned: true } as const;
-  actor.tell(leaderAddress(metadata, log, queueCoordinatorAddress), { type: 'queueRequest', request: NO_REPLY, ask });
 }

@@ -8,7 +8,7 @@ import type { QueueReply } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Member, RegistryCommand } from '../rocketmq/contract.ts';
-import { askBriefly } from './queues.ts';
+import { askBriefly } from './ask-queue-coordinator.ts';
 import type { RequestContext } from './request-context.ts';
 
 export type PopQueue = QueueReport & { readonly queue: PartitionQueueRef };

@@ -4,7 +4,7 @@ import { notSupported } from '../../src/model/features.ts';
 import { needsUpgrade } from '../../src/model/filter/filter.ts';
 import { KIB, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
-import type { Delivery, PartitionQueueRef, Settlement } from '../../src/model/queue.ts';
+import { type Delivery, isRedelivery, type PartitionQueueRef, type Settlement } from '../../src/model/queue.ts';
 import { fnv1a } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
@@ -66,6 +66,9 @@ interface Consumed {
 }
 
 export const receiptOf = ({ partition, offset, leaseId }: Delivery): Receipt => ({ partition, offset, leaseId });
+
+const isFromQueueOf = (one: Delivery | undefined, other: Delivery): boolean =>
+  one?.topic === other.topic && one.partition === other.partition;
 
 /** Returns the lease id, which `renewId` changes. */
 export function* settle(
@@ -177,7 +180,11 @@ export class Popper {
         yield* poll(caller, requests, Math.min(waitMs, WAIT_MS_MAX), messages);
       if (!mayDeliver()) return [];
       const { resumes, owner = '', messagesMax } = requests.find(({ resumes }) => resumes) ?? requests[0] ?? {};
-      const taken = messages.splice(0, messagesMax);
+      // A last attempt must come alone, so a redelivery is not combined with the messages of other queues.
+      const firstOther = messages.some(isRedelivery)
+        ? messages.findIndex((one) => !isFromQueueOf(messages[0], one))
+        : -1;
+      const taken = messages.splice(0, firstOther < 0 ? messagesMax : firstOther);
       if (resumes && taken[0] !== undefined) remember(this.#attempts, owner, taken[0].partition, ATTEMPTS_KEPT);
       session.delivered(
         caller.principal.user,
@@ -311,7 +318,7 @@ function* poll({ session }: Caller, requests: readonly AcquireRequest[], waitMs:
       hasFailed = true;
       throw reply;
     }
-    if (messages.push(...reply.messages) > 0) cancelOthers();
+    if (messages.push(...reply.messages) > 0 || reply.isBusy) cancelOthers();
   }
   const error = (yield* allSettled(requests.map(pollOne))).find((outcome) => outcome instanceof RocketmqError);
   if (error !== undefined && messages.length === 0) throw error;

@@ -159,6 +159,8 @@ export interface MessageLease {
   readonly leaseId: number;
 }
 
+export const isRedelivery = ({ deliveryCount }: Pick<MessageLease, 'deliveryCount'>): boolean => deliveryCount > 1;
+
 /** Applies to all of the positions `first` to `last`, or fails with STALE_LEASE and applies to none. */
 export interface Settlement {
   readonly first: number;

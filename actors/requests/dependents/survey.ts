@@ -32,8 +32,8 @@ import { type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import { BACKLOGS_COMMAND } from '../../queue-coordinator/contract.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
+import { askBriefly } from '../ask-queue-coordinator.ts';
 import { askGroupCoordinator } from '../groups.ts';
-import { askBriefly } from '../queues.ts';
 import type { RequestContext } from '../request-context.ts';
 import { askScheduler } from '../scheduling.ts';
 

@@ -1,4 +1,5 @@
 /** Repeats a `receive` until it has the minimum of bytes that a share consumer has asked for (`fetch.min.bytes`). */
+import { isRedelivery } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { RequestContext } from '../request-context.ts';
 import { release } from './recheck.ts';
@@ -14,6 +15,9 @@ const bytesOf = (parts: readonly ReceivedPart[]): number =>
 const messagesOf = (parts: readonly ReceivedPart[]): number =>
   parts.flatMap(({ leases = [] }) => leases).reduce((sum, { first, last }) => sum + last - first + 1, 0);
 
+/** Such a part is not combined with others, because its last attempt must come alone if it has crashed the consumer. */
+export const hasRedelivery = ({ leases = [] }: Pick<ReceivedPart, 'leases'>): boolean => leases.some(isRedelivery);
+
 /** Responds with the parts of all rounds, among which a partition can occur more than once. */
 export function accumulate(
   context: RequestContext,
@@ -27,7 +31,7 @@ export function accumulate(
   let endsAt = context.monotonic() + request.waitMs;
   const collect: Respond = (parts) => {
     const bytes = bytesOf(parts);
-    if (collected.length > 0 && bytes > bytesMax) {
+    if (collected.length > 0 && (bytes > bytesMax || parts.some(hasRedelivery))) {
       for (const part of parts) release(context, part);
       respond(collected);
       return;
@@ -40,7 +44,7 @@ export function accumulate(
     const now = context.monotonic();
     endsAt = Math.min(endsAt, now + leaseMs * LEASE_SHARE_MAX);
     const waitMs = Math.floor(endsAt - now);
-    const hasEnded = bytes === 0 || parts.some(({ fault }) => fault !== undefined);
+    const hasEnded = bytes === 0 || parts.some((part) => part.fault !== undefined || hasRedelivery(part));
     if (hasEnded || Math.min(bytesMin, bytesMax, messagesMax, waitMs) <= 0) respond(collected);
     else receiveOnce({ ...request, bytesMax, messagesMax, waitMs }, collect);
   };

@@ -18,7 +18,7 @@ import type { PartitionQueueRef, QueueRef } from '../../../src/model/queue.ts';
 import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
 import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
-import { accumulate } from './accumulate.ts';
+import { accumulate, hasRedelivery } from './accumulate.ts';
 import { askQueue } from './parts.ts';
 import { recheck, release } from './recheck.ts';
 
@@ -167,7 +167,7 @@ class Reception {
     if (this.#hasResponded) return;
     if (!reply.ok) this.#parts.push({ queue, messages: [], fault: reply.fault });
     if (this.#waiting.size === 0) this.#finish();
-    else if (wasEmpty && this.#leased > 0) this.#cancelPolls();
+    else if (wasEmpty && (this.#leased > 0 || (reply.ok && reply.value.isBusy))) this.#cancelPolls();
     else if (!reply.ok && wasEmpty && now + POLL_AFTER_ERROR_MS < (this.#pollEndsAt ?? now)) {
       this.#pollEndsAt = now + POLL_AFTER_ERROR_MS;
       this.#setAlarm(this.#pollEndsAt, () => this.#cancelPolls());
@@ -229,7 +229,9 @@ class Reception {
     if (leases.length === 0) return;
     const batchBytes = batches.reduce((sum, { length }) => sum + length, this.#batchBytes);
     const { messagesMax, bytesMax } = this.#request;
-    const fits = this.#leased === 0 || (this.#leased < messagesMax && batchBytes <= bytesMax);
+    const fits =
+      this.#leased === 0 ||
+      (this.#leased < messagesMax && batchBytes <= bytesMax && ![{ leases }, ...this.#parts].some(hasRedelivery));
     if (fits && !this.#hasResponded) {
       this.#batchBytes = batchBytes;
       this.#leased += leases.reduce((sum, { first, last }) => sum + last - first + 1, 0);

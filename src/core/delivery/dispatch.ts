@@ -16,6 +16,7 @@ import { creditOf, type Queue } from './queue.ts';
 import { withDelivery } from './rate-window.ts';
 import type { Gap, Lookup } from './record-cache.ts';
 import { subjectOf } from './shelves.ts';
+import { hasOutlived, holdsAny, holdsSuspect, isStrict, isSuspect, noteSuspect } from './suspects.ts';
 import { NOT_BEGUN, type Slot } from './window.ts';
 
 export interface QueueFilter {
@@ -145,7 +146,7 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
  * - A keyed queue leases nothing while the key of a slot is unknown.
  * - A lease needs credit of its consumer, and must be within the queue's limits on concurrency and on rates. Credit in
  *   bytes need only be positive, so the last message may overdraw it.
- * - A consumer gets no suspect (`Queue.isSuspect`) while it works on another, so one crash ends at most one message.
+ * - A consumer gets no suspect (suspects.ts) while it works on another, so one crash ends at most one message.
  * - A consumer gets the record that the slot refers to, is the only holder of the lease, and gets a lease id that is
  *   higher than any earlier one of that message.
  * - No consumer is called until all leases of the round are complete, because a consumer may change the queue.
@@ -172,7 +173,7 @@ export class Dispatch {
   #last: Share | null = null;
   /** For the consumer that is being served, if it takes runs: the last message of each key that it has been given. */
   #runs: Map<string, Slot> | undefined;
-  /** The last consumer that has had to leave a suspect to the others. */
+  /** The last consumer that has had to leave messages to the others because of a suspect. */
   #busy: Consumer | null = null;
   /** The work of the round so far, and the bytes that it has leased. */
   #steps = 0;
@@ -275,6 +276,8 @@ export class Dispatch {
     const ordered = queue.settings.ordered !== 'none';
     if (queue.resumesAt > now) return 'throttled';
     if (queue.leasesLeft <= 0) return 'drained';
+    const isBusy = consumer.isBusy === true || holdsSuspect(queue, consumer);
+    if (isBusy && isStrict(queue, consumer)) return this.#leaveToOthers(consumer);
     if (this.#last?.consumer !== consumer) {
       this.#runs = undefined;
       if (ordered && consumer.takesRuns && !this.#isLoadedFor(consumer)) return 'loading';
@@ -296,18 +299,19 @@ export class Dispatch {
         this.#steps--;
         continue;
       }
-      if (known !== undefined && queue.isSuspect(known)) {
+      if (known !== undefined && isSuspect(queue, known)) {
         if (consumer.once && this.#shareOf(consumer) !== undefined) {
           consumer.credit.messages = 0;
           return null;
         }
-        if (queue.hasSuspect(consumer)) {
+        if (isStrict(queue, consumer) && holdsAny(queue, consumer)) return this.#leaveToOthers(consumer);
+        if (isBusy && !hasOutlived(queue, consumer, known)) {
           window.pass(known);
           this.#busy = consumer;
           this.#steps--;
           continue;
         }
-      }
+      } else if (queue.pausedOwners?.has(consumer.owner)) return this.#leaveToOthers(consumer);
       if (entry instanceof Page) {
         this.#source.loadHead(queue, entry);
         return 'loading';
@@ -347,6 +351,11 @@ export class Dispatch {
       }
     }
     return 'yield';
+  }
+
+  #leaveToOthers(consumer: Consumer): DispatchEnd {
+    this.#busy = consumer;
+    return 'drained';
   }
 
   /** Only a consumer's first batch may exceed its bytes. */
@@ -433,8 +442,8 @@ export class Dispatch {
       sharedCredit.messages--;
       sharedCredit.bytes -= bytes;
     }
-    if (this.#queue.isSuspect(slot)) {
-      this.#queue.noteSuspect(slot);
+    if (isSuspect(this.#queue, slot)) {
+      if (!hasOutlived(this.#queue, consumer, slot)) noteSuspect(this.#queue, slot);
       if (consumer.once) credit.messages = 0;
     }
     this.#throttle(bytes);

@@ -237,8 +237,10 @@ export class Queue {
   duplicates: Duplicates | undefined;
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   recovered: readonly number[] | 'all' | null = null;
-  /** The suspects that consumers are working on, and some that have been settled since. See {@link isSuspect}. */
-  #suspects: Slot[] | null = null;
+  /** The suspects that consumers are working on, and some that have been settled since. See suspects.ts. */
+  suspects: Slot[] | null = null;
+  /** The consumers that get only suspects for now, and whether that was asked for again since it was last reviewed. */
+  pausedOwners: Map<string, 'asked' | 'ending'> | undefined;
   readonly #environment: QueueEnvironment;
 
   constructor(
@@ -673,7 +675,7 @@ export class Queue {
     const { now } = this.#environment;
     const renewedId = action === 'extend' && settlement.renewId ? this.nextLeaseId(slots) : undefined;
     // A RocketMQ consumer retries a message by renewing its lease, for hours, and then no longer works on it.
-    if (renewedId !== undefined) this.#suspects &&= this.#suspects.filter((slot) => !slots.includes(slot));
+    if (renewedId !== undefined) this.suspects &&= this.suspects.filter((slot) => !slots.includes(slot));
     const cancelled = slots.find((slot) => slot.reason === 'cancelled');
     for (const slot of slots) {
       slot.leaseId = renewedId ?? slot.leaseId;
@@ -687,6 +689,7 @@ export class Queue {
         this.#retry(slot, delayMs ?? retryDelayMs(this.settings.backoff, slot.deliveries, this.#environment.random()));
       else if (action === 'release') {
         slot.deliveries--;
+        slot.holder = undefined;
         this.#return(slot, delayMs ?? 0);
       } else if (slot.until > 0) this.window.transition(slot, 'leased', now + (delayMs ?? this.settings.leaseMs));
     }
@@ -933,30 +936,6 @@ export class Queue {
   isLastDelivery({ entry, deliveries }: Pick<Slot, 'entry' | 'deliveries'>): boolean {
     const deliveriesMax = (this.settings.jobs && entry.tag) || this.settings.deliveriesMax;
     return deliveriesMax >= 0 && deliveries >= deliveriesMax;
-  }
-
-  /**
-   * Whether a message has lost leases and has one delivery left. A consumer that crashes loses all its leases, so the cause
-   * may have been another message. A suspect therefore comes alone, and a consumer has only one at a time. A job must have
-   * lost two leases, or one crash would make the long jobs of a worker run one after the other.
-   */
-  isSuspect({ entry, deliveries, stalls }: Slot): boolean {
-    return stalls > (this.settings.jobs ? 1 : 0) && this.isLastDelivery({ entry, deliveries: deliveries + 1 });
-  }
-
-  /** Whether the consumer, or another one on its connection, is working on a suspect. */
-  hasSuspect({ owner, holder }: Consumer): boolean {
-    return this.#leasedSuspects().some((one) => one.owner === owner || (holder !== undefined && one.holder === holder));
-  }
-
-  noteSuspect(slot: Slot): void {
-    this.#suspects = [...this.#leasedSuspects(), slot];
-  }
-
-  #leasedSuspects(): Slot[] {
-    return (
-      this.#suspects?.filter((slot) => slot.state === 'leased' && this.window.get(slot.entry.position) === slot) ?? []
-    );
   }
 
   /** Ends a failed delivery. The message gets another one, unless this was its last. */

@@ -314,3 +314,26 @@ test('a queue stops delivering deleted records that it has read before', async (
   t.is(await trim(node.kafkaPort, 'erased', 7), 0);
   t.is(await until(() => firstOf('erased-later'), { accept: (text) => text !== '0' }), '7');
 });
+
+test('a worker that prefetches from four partitions and crashes on one message makes no other a dead letter', async (t) => {
+  const [topic, queue] = ['crashing', 'crashed'];
+  await client.admin().createTopic(topic, { partitions: 4 });
+  await client.producer().sendBatch(numbers(8).map((value) => ({ topic, partition: Number(value) % 4, value })));
+  const handled: string[] = [];
+  const prefetch = async (worker: QueueConsumer): Promise<QueueMessage[]> => {
+    const messages = await worker.receive({ waitMs: 200 });
+    return messages.length === 0 ? [] : [...messages, ...(await prefetch(worker))];
+  };
+  await until(async () => {
+    const worker = client.queue({ queue, topics: topic, settings: { deliveriesMax: 2 } });
+    const held = await prefetch(worker);
+    if (!held.some(({ value }) => String(value) === '0')) {
+      await Promise.all(held.map((message) => message.ack()));
+      handled.push(...held.map(({ value }) => String(value)));
+    }
+    // Its unsettled messages lose an attempt, as in a crash.
+    await worker.close();
+    return handled.length + (await client.admin().deadLetters.list(queue)).length === 8;
+  });
+  t.deepEqual(handled.sort(), numbers(8).slice(1));
+});

@@ -108,6 +108,32 @@ test('a partition that is added starts at its beginning, and one that the group 
   t.deepEqual(await member.fetch(wire, 2, { partitions: [2] }), [range(0, 0)]);
 });
 
+test('after crashes, a member gets a last attempt only while it holds no record of any partition', async (t) => {
+  await using client = await connect({ server: own.node.native });
+  const wire = await own.wire(t);
+  const topic = await newTopic(wire, 3);
+  const limit = ['share.delivery.count.limit', operations.SET, '2'] as const;
+  await alter(wire, resources.GROUP, topic, [RESET, operations.SET, 'earliest'], limit);
+  await client.producer().sendBatch([0, 1, 1, 2, 2].map((partition) => ({ topic, partition, value: 'a' })));
+  const member = new ShareMember(topic);
+  await member.heartbeat(wire);
+  const last = (offset: number) => ({ ...range(offset, offset), deliveryCount: 2 });
+  const fetch = (partition: number, maxWaitMs = 30_000) =>
+    member.fetch(wire, 0, { maxWaitMs, partitions: [partition] });
+  for (const partition of [1, 2]) {
+    await fetch(partition);
+    await member.ack(wire, -1);
+  }
+  t.deepEqual(await fetch(0), [range(0, 0)]);
+  t.deepEqual(await fetch(1), [], 'the member holds a new record');
+  await client.producer().send({ topic, partition: 0, value: 'b' });
+  t.deepEqual(await fetch(0, 0), [], 'new records must not keep the last attempt waiting');
+  t.is(await member.ack(wire, 1, 1), errors.NONE);
+  t.deepEqual(await fetch(1), [last(0)]);
+  t.deepEqual(await fetch(2), [], 'the member holds a last attempt');
+  t.deepEqual(await fetch(0), [range(1, 1)], 'the pause ends');
+});
+
 test('a member may acknowledge, and close its session, on other connections than it fetches on', async (t) => {
   const { wire, member, fetch } = await join(t, 'connections');
   await alter(wire, resources.GROUP, 'connections', [RESET, operations.SET, 'earliest']);

@@ -55,8 +55,25 @@ test('a consumer with a prefetch and no timed leases, as in AMQP, loses only one
   t.deepEqual(valuesOf(take('next')), ['b']);
 });
 
-test('a consumer that holds a suspect leaves the others to other consumers, and still gets new messages', (t) => {
-  const { node, topic, take, crash } = setUp('partition');
+test('in a queue that would discard a suspect, a consumer holds it alone, so a second bad message cannot end it', (t) => {
+  const { node, topic, queue, take, crash } = setUp('indexed');
+  crash();
+  crash();
+  node.publish(topic, ['new', 'newer']);
+  const suspect = take('one');
+  t.deepEqual([suspect, take('one')].map(valuesOf), [['a'], []]);
+  node.settle(queue, suspect, 'ack');
+  const others = ['two', 'three', 'four', 'five'].map((owner) => take(owner));
+  const fresh = take('one');
+  t.deepEqual(valuesOf(fresh), ['new', 'newer']);
+  node.settle(queue, others[0] ?? [], 'release');
+  t.deepEqual(valuesOf(take('one')), []);
+  node.settle(queue, fresh, 'ack');
+  t.deepEqual(valuesOf(take('one')), ['b']);
+});
+
+test('in a queue with dead letters, a consumer that holds a suspect still gets new messages, but no second suspect', (t) => {
+  const { node, topic, take, crash } = setUp('partition', { deadLetterTopic: 'work.dlq' });
   crash();
   crash();
   node.publish(topic, ['new']);
@@ -64,7 +81,7 @@ test('a consumer that holds a suspect leaves the others to other consumers, and 
 });
 
 test('a suspect that a RocketMQ consumer has put off does not hold up the next', (t) => {
-  const { node, queue, take, crash } = setUp('partition');
+  const { node, queue, take, crash } = setUp('partition', { deadLetterTopic: 'work.dlq' });
   crash();
   crash();
   node.settle(queue, take('one'), 'extend', { delayMs: 3_600_000, renewId: true });
