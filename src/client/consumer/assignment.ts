@@ -37,7 +37,7 @@ export interface AssignmentEvents {
   /** Reports the owned partitions after each step. `settled` is true once they match the target. */
   holds(places: readonly GroupPartitions[], settled: boolean): void;
   /** Called before the first message of newly assigned partitions is delivered. */
-  assigned(partitions: readonly TopicPartition[]): Promise<void>;
+  assigned(started: readonly OwnedPartition[]): Promise<void>;
   /** Called while the partitions are still owned, after waiting for in-flight messages. The last chance to commit. */
   revoked(ownedPartitions: readonly OwnedPartition[]): Promise<void>;
   /** Called after fencing, when other members may already own the partitions. */
@@ -222,7 +222,7 @@ export class Assignment {
       this.#owned.set(keyOf(owned.stream), owned);
       this.#byStream.set(owned.stream, owned.progress);
     }
-    await this.#events.assigned(started.map(({ stream }) => partitionOf(stream)));
+    await this.#events.assigned(started);
     if (this.#fenced) return;
     this.#feed.fetcher.add(started.map(({ stream }) => stream));
     // The coordinator sends each assignment only once, so throw to retry. Otherwise these partitions would never be

@@ -65,6 +65,12 @@ export class Commits {
     this.#cancelTimer();
   }
 
+  /** Commits where the partitions without a committed offset start. After a failure, the next commit makes up for it. */
+  starts(ownedPartitions: readonly OwnedPartition[]): Promise<void> {
+    const uncommitted = ownedPartitions.filter(({ progress }) => progress.committed < 0);
+    return this.processed(uncommitted).catch((thrown: unknown) => this.#onTransientError(toError(thrown)));
+  }
+
   /** Commits the processed offset of each given partition, if it has changed. */
   async processed(ownedPartitions: readonly OwnedPartition[], options: CallOptions = {}): Promise<void> {
     for (const { stream, progress } of ownedPartitions) progress.reached(stream.position);

@@ -53,11 +53,11 @@ export interface ConsumerOptions extends ReadOptions {
   /** Topic names. A topic that does not exist yet is consumed once it is created. */
   readonly topics: readonly string[] | string;
   /**
-   * Start position for partitions without a committed offset. The default is `end`, as in Kafka's clients. A partition
-   * that is added to a topic which the group already reads starts at its beginning.
+   * Start position for partitions without a committed offset. The default is `end`, as in Kafka's clients. The start is
+   * committed at once. A partition that is added to a topic which the group already reads starts at its beginning.
    */
   readonly from?: TimedPosition;
-  /** Auto-commit interval in ms; default 1,000. With 0, only `commit` commits, and `run` for a message that it retries. */
+  /** Auto-commit interval in ms; default 1,000. With 0, only `commit` advances the group, and `run` for a message that it retries. */
   readonly autoCommitMs?: number;
   /**
    * Returns the next offset of a newly assigned partition from your own store, or undefined to start at `from`. The
@@ -202,7 +202,14 @@ export class Consumer<Extra = unknown> {
       },
       {
         holds: (places, settled) => this.#membership.holds(places, settled),
-        assigned: (partitions) => this.#invokeCallback(options.onAssigned, partitions),
+        assigned: async (started) => {
+          // A restart before the first commit would find another end, and skip the messages in between.
+          if (from !== 'begin' && options.storedOffset === undefined) await this.#commits.starts(started);
+          await this.#invokeCallback(
+            options.onAssigned,
+            started.map(({ stream }) => partitionOf(stream)),
+          );
+        },
         revoked: (ownedPartitions) => this.#revoked(ownedPartitions),
         lost: (partitions) => {
           this.#interrupt(partitions);

@@ -240,3 +240,19 @@ test.serial('a consumer skips no message and commits all of them across node kil
   );
   await client.close();
 });
+
+test('a new group that ends before it has committed a message goes on where it started', async (t) => {
+  const client = await embedded(t);
+  const options = { group: 'new', topics: 'events', autoCommitMs: 0 };
+  const send = (value: string) => client.producer().send({ topic: 'events', key: 'k', value });
+  await send('before');
+  const assigned = Promise.withResolvers<void>();
+  const first = client.consumer({ ...options, onAssigned: () => assigned.resolve() });
+  first.join();
+  await assigned.promise;
+  await send('between');
+  await first.close();
+  const restarted = client.consumer({ ...options, onAssigned: () => void send('after') });
+  const { value: message } = await restarted[Symbol.asyncIterator]().next();
+  t.is(message?.text(), 'between');
+});
