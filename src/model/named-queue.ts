@@ -78,7 +78,7 @@ export const nativeSettings = (name: string, { jobs, ordered }: Partial<QueueSet
   deadLetterTopic: deadLetterTopicOf(name),
   backoff: NATIVE_BACKOFF,
   ...(jobs && { deadLetterExpired: true }),
-  ...(!jobs && (ordered ?? 'none') !== 'none' && { poison: 'park' }),
+  ...((ordered ?? 'none') !== 'none' && { poison: 'park' }),
   ...(jobs && (ordered ?? 'none') === 'none' && { priorityMax: PRIORITY_MAX }),
 });
 

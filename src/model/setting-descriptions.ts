@@ -12,7 +12,7 @@ export const QUEUE_SETTING_ABOUT: Readonly<Record<keyof QueueSettings, string>> 
   ordered:
     'With key, messages with the same key are processed one at a time. With all, every message of a partition is.',
   poison:
-    'After the last delivery: dead-letter moves the message, park keeps it for an operator, and block also stops the queue. An ordered queue parks by default, unless it is a job queue.',
+    'After the last delivery: dead-letter moves the message, park keeps it for an operator, and block also stops the queue. An ordered queue parks by default.',
   paused: 'A paused queue collects messages and delivers none.',
   protected: 'Refuses a deletion, a purge, a reset that skips messages, and a lower limit that would drop some.',
   messagesPerSecondMax: 'Limit on deliveries per second; -1 means no limit.',

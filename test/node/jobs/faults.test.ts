@@ -346,3 +346,23 @@ test('an error of a handler names its job or its message, and says whether it is
   const delivery = await until(() => errors.at(-1)?.delivery);
   t.deepEqual(delivery, { topic: 'plain-errors', partition: 0, offset: 0, deliveryCount: 1, isFinal: true });
 });
+
+test('in an ordered job queue, a failed job holds back its key until it is retried', async (t) => {
+  const jobs = client.jobs('held-key', { settings: { ordered: 'key' }, onError() {} });
+  const [first, second, other] = await jobs.addBulk(
+    ['a', 'a', 'b'].map((key, data) => ({ name: 'x', data, key, attempts: 1 })),
+  );
+  const done: unknown[] = [];
+  let isBroken = true;
+  void jobs.work(({ data }) => {
+    if (data === 0 && isBroken) throw new Error('broken');
+    done.push(data);
+  });
+  await t.throwsAsync(first?.result() as Promise<unknown>, { code: 'JOB_FAILED', message: /broken/ });
+  await other?.result();
+  await counted(jobs, { failed: 1, waiting: 1 });
+  isBroken = false;
+  t.is(await jobs.retryFailed(), 1);
+  await second?.result();
+  t.deepEqual(done, [2, 0, 1]);
+});
