@@ -15,10 +15,11 @@ import {
   foldDependents,
   mergeDependents,
   type OffsetSpan,
+  type StartedPart,
 } from '../../src/model/dependents.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { deadLettersIn, type Holder, isShareGroup, tracksDeadLetters } from '../../src/model/holders.ts';
-import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
@@ -108,7 +109,7 @@ class BacklogCount {
     const natives: Dependent[] = [];
     const amqp: Dependent[] = [];
     const popGroups: string[] = [];
-    const parts: [string, TopicId, PartitionIndex][] = [];
+    const parts: StartedPart[] = [];
     const hasTotals = this.#hasAllInSpans(MQTT_EXTENSION);
     const sessions = {
       kind: 'mqtt session' as const,
@@ -133,8 +134,8 @@ class BacklogCount {
       if (extension === undefined) {
         const dependent = this.#native(queue);
         if (dependent !== null) natives.push(dependent);
-        if (dependent?.kind === 'queue' && 'topic' in ref && client.topics.get(ref.topic)?.grownAt !== undefined)
-          parts.push([ref.name, ref.topic, ref.partition]);
+        if (dependent !== null && 'topic' in ref && client.topics.get(ref.topic)?.grownAt !== undefined)
+          parts.push([dependent.name, ref.topic, ref.partition, dependent.kind]);
         if (dependent !== null && isPopQueue(ref, settings)) popGroups.push(ref.name);
         continue;
       }

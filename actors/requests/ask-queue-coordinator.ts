@@ -1,5 +1,6 @@
 /** Sends one request to the leader of a queue coordinator. */
 
+import type { Principal } from '../../src/model/access.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
@@ -32,10 +33,11 @@ export function askBriefly(
   ask: QueueRequest,
   then: (reply: Result<QueueReply>) => void,
   deadline = context.monotonic() + BRIEF_MS_MAX,
+  principal?: Principal,
 ): void {
   context.actor.ask<QueueCoordinatorRequest, QueueCoordinatorResponse>(
     leaderAddress(context.metadata, log, queueCoordinatorAddress),
-    { type: 'queueRequest', ask },
+    { type: 'queueRequest', ask, ...(principal && { principal }) },
     (response) => then(response.type === 'queueReply' ? ok(response.reply) : { ok: false, fault: response.fault }),
     deadline,
   );

@@ -27,6 +27,7 @@ import { findMessages } from './lookup.ts';
 import { mirrorSourceCall } from './mirror-source.ts';
 import { mirrorCall } from './mirrors.ts';
 import { mqttCall } from './mqtt.ts';
+import { listQueuesCall } from './named-queues/added-partitions.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
 import { partitionCall } from './partitions.ts';
@@ -131,7 +132,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   bind: queueCall,
   unbind: queueCall,
   enqueue: queueCall,
-  listQueues: queueCall,
+  listQueues: listQueuesCall,
   queueCommand: queueCall,
   settings: settingsCall,
   alterSettings: settingsCall,

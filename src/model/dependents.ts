@@ -55,19 +55,21 @@ export interface Backlogs {
   readonly lowest: readonly (readonly [log: PartitionId, offset: number])[];
   readonly popGroups?: readonly string[];
   readonly isEstimate?: boolean;
-  /** The partitions that each queue has begun to read, in the topics that have gained partitions. */
-  readonly parts?: readonly (readonly [queue: string, topic: TopicId, partition: PartitionIndex])[];
+  /** The partitions that each queue has begun to read, or whose dead letters were listed, in the topics that have gained partitions. */
+  readonly parts?: readonly StartedPart[];
 }
 
+export type StartedPart = readonly [name: string, topic: TopicId, partition: PartitionIndex, kind: Dependent['kind']];
+
 /** A queue has no part in an added partition until a consumer reads there, and so needs all of its records. */
-export function unstartedBacklogs(parts: NonNullable<Backlogs['parts']>, spans: readonly OffsetSpan[]): Backlogs {
-  const unread = [...groupBy(parts, ([queue, topic]) => `${topic}/${queue}`).values()].flatMap((own) => {
-    const [[name, topic]] = own;
+export function unstartedBacklogs(parts: readonly StartedPart[], spans: readonly OffsetSpan[]): Backlogs {
+  const unread = [...groupBy(parts, ([name, topic, , kind]) => `${kind}/${topic}/${name}`).values()].flatMap((own) => {
+    const [[name, topic, , kind]] = own;
     const started = new Set(own.map(([, , partition]) => partition));
-    return spans.flatMap((span) => (span.topic === topic && !started.has(span.partition) ? { name, span } : []));
+    return spans.flatMap((span) => (span.topic === topic && !started.has(span.partition) ? { kind, name, span } : []));
   });
   return {
-    dependents: unread.map(({ name, span }) => ({ kind: 'queue', name, unconsumed: span.before - span.begin })),
+    dependents: unread.map(({ kind, name, span }) => ({ kind, name, unconsumed: span.before - span.begin })),
     lowest: unread.map(({ span }) => [span.log, span.begin]),
   };
 }

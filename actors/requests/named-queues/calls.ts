@@ -33,11 +33,13 @@ import {
   type Done,
   gatherWhole,
   NO_HOLDS,
+  RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
 } from '../request-context.ts';
 import { groupCallWithRocketmq } from '../rocketmq-groups.ts';
 import { keepDefinition } from '../undo/queues.ts';
+import { declareAdded } from './added-partitions.ts';
 import { checkAddedTopics } from './added-topics.ts';
 import { askQueues, listParts, sourcesOf, updateDocument } from './parts.ts';
 import { receive } from './receive.ts';
@@ -119,12 +121,28 @@ function* prepare(
   const next = redefine(current, change);
   if (!next.ok) return next;
   const refusal =
-    (yield* checkAddedTopics(context, change, next.value, topics)) ?? (yield* markProtection(context, change));
+    (yield* checkAddedTopics(context, change, next.value, topics)) ??
+    (yield* markProtection(context, change)) ??
+    (yield* startAddedPartitions(context, change, topics));
   if (refusal !== null) return { ok: false, fault: refusal };
   const isChecked = security.enabled && current.kind !== 'unused' && next.value.settings.deadLetterTopic;
   if (!isChecked || !needsSources(security, { current, next: next.value, change })) return ok([]);
   const parts = yield* listParts(context, change.name);
   return parts.ok ? ok(sourcesOf(context, parts.value).get(change.name) ?? []) : parts;
+}
+
+/** Every worker repeats its `from` when it starts, which must not skip the records of a partition that was added meanwhile. */
+function* startAddedPartitions(
+  context: RequestContext,
+  { name, from = 'begin', validateOnly }: DefineQueueRequest,
+  topics: readonly Topic[],
+): Task<Fault | null> {
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  for (const { id: topic } of from === 'begin' || validateOnly ? [] : topics) {
+    const declared = yield* declareAdded(context, { name, topic }, new Set([0]), deadline);
+    if (!declared.ok) return declared.fault;
+  }
+  return null;
 }
 
 /** The first protected queue keeps the nodes of earlier releases out of the cluster. */

@@ -133,16 +133,7 @@ test.serial('a queue keeps the messages of a partition that was added while its 
   site.run(function* () {
     const before = yield* site.backlog('orders', {});
     t.is(yield* site.finish(partOf(before)), 5);
-    yield* site.call({ call: 'alterTopic', name: 'orders', partitions: 2, settings: {} });
-    const topic = yield* site.broker.ensureTopic('orders');
-    const message = {
-      topic: topic.id,
-      partition: id<PartitionIndex>(1),
-      key: null,
-      value: Buffer.from('late'),
-      headers: [],
-    };
-    t.deepEqual(yield* site.broker.send([message]), ['late']);
+    const topic = yield* grow(site, 'orders');
     yield* site.cluster.sleep(LATER_MS);
     t.is(yield* site.stored(topic), 1);
     const { dependents } = yield* site.call({ call: 'dependents', of: 'topic', name: 'orders' });
@@ -151,6 +142,44 @@ test.serial('a queue keeps the messages of a partition that was added while its 
     yield* site.call({ call: 'alterSettings', changes: [{ key: 'undo.keepMs', value: '0' }], validateOnly: false });
     yield* site.cluster.sleep(60_000);
     t.is(yield* site.stored(topic), 0);
+  });
+});
+
+/** Adds a second partition to the topic, with one message. */
+function* grow(site: Site, name: string): Task<Topic> {
+  yield* site.call({ call: 'alterTopic', name, partitions: 2, settings: {} });
+  const topic = yield* site.broker.ensureTopic(name);
+  const late = { partition: id<PartitionIndex>(1), key: null, value: Buffer.from('late'), headers: [] };
+  yield* site.broker.send([{ topic: topic.id, ...late }]);
+  return topic;
+}
+
+test.serial('an added partition is counted and purged before any worker has read it', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    yield* site.backlog('orders', {});
+    const topic = yield* grow(site, 'orders');
+    const { queues } = yield* site.call({ call: 'listQueues', name: 'orders' });
+    t.deepEqual(queues.map(({ ready }) => ready).sort(), [1, 5]);
+    for (const { queue } of queues) yield* site.call({ call: 'purgeQueue', queue });
+    yield* site.cluster.sleep(LATER_MS);
+    t.is(yield* site.stored(topic), 0);
+
+    const letters = yield* site.broker.createTopic('billing.dlq', SHORT);
+    yield* site.broker.call({ call: 'declareQueue', queue: partOf(letters) });
+    yield* grow(site, letters.name);
+    const { dependents } = yield* site.call({ call: 'dependents', of: 'topic', name: letters.name });
+    t.deepEqual(dependents, [{ kind: 'dead letters', name: 'billing', unconsumed: 1 }]);
+  });
+});
+
+test.serial('a worker that starts with "from" at the end skips nothing in an added partition', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    yield* site.backlog('orders', {});
+    const topic = yield* grow(site, 'orders');
+    yield* site.call({ call: 'defineQueue', name: 'orders', create: 'native', topics: [topic.id], from: 'end' });
+    t.is(yield* site.finish(partOf(topic, 1)), 1);
   });
 });
 
