@@ -57,20 +57,32 @@ export interface Needs {
 
 type NeedsQuery = Pick<RetentionQuery, 'identity' | 'end'> & Partial<RetentionQuery>;
 
-/** What the plugins that route the partition's records need. Their positions are checkpoints, which no coordinator has. */
-function routeNeeds(metadata: ShardMetadata, query: NeedsQuery): Pick<Needs, 'lowest' | 'holders'>[] {
-  const { identity, before = 0, dropBefore = 0, sparesWork } = query;
+interface Router {
+  readonly name: string;
+  /** The plugin may have yet to route the records from this offset on. */
+  readonly offset: number;
+}
+
+/** The plugins that route a partition's records, or null while they are unknown. No coordinator has their checkpoints. */
+export function routersOf(metadata: ShardMetadata, identity: PartitionIdentity | null): Router[] | null {
   const topic = identity && metadata.topic(identity.topic);
   if (!identity || !topic || isReadOnly(topic.mirror)) return [];
-  const routers = metadata.routersOf(topic.name);
-  if (routers === null) return [{ lowest: 0, holders: [] }];
-  return routers.flatMap((name) => {
+  const routers = metadata.routersOf(topic.name)?.flatMap((name) => {
     const saved = metadata.documents.get(routesNamespaceOf(name), `${topic.name}/${identity.index}`);
     const checkpoint: { source?: number; offset?: number } = JSON.parse(saved?.json ?? '{}');
-    const hasStarted = checkpoint.source === topic.partitions[identity.index];
+    if (checkpoint.source === topic.partitions[identity.index]) return { name, offset: checkpoint.offset ?? 0 };
     // A plugin that was disabled before the partition existed has routed none of its records.
-    if (!hasStarted && metadata.documents.get(DISABLED_PLUGINS, name) !== undefined) return [];
-    const lowest = Math.max(hasStarted ? (checkpoint.offset ?? 0) : 0, sparesWork ? 0 : dropBefore);
+    return metadata.documents.get(DISABLED_PLUGINS, name) === undefined ? { name, offset: 0 } : [];
+  });
+  return routers ?? null;
+}
+
+export function routeNeeds(metadata: ShardMetadata, query: NeedsQuery): Pick<Needs, 'lowest' | 'holders'>[] {
+  const { identity, before = 0, dropBefore = 0, sparesWork } = query;
+  const routers = routersOf(metadata, identity);
+  if (routers === null) return [{ lowest: 0, holders: [] }];
+  return routers.map(({ name, offset }) => {
+    const lowest = Math.max(offset, sparesWork ? 0 : dropBefore);
     return { lowest, holders: lowest < before ? [{ kind: 'plugin', name }] : [] };
   });
 }

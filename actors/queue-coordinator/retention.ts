@@ -60,7 +60,7 @@ export class Retention {
     const popped = this.#popGroupsIn(query.log);
     if (query.erasure !== undefined) {
       runTask(new HeldRecords(this.#engine, query, query.erasure).answer(), (erasure) =>
-        this.#engine.whenCommitted(() => respond({ lowest: query.end, erasure, ...popped })),
+        this.#engine.whenCommitted(() => respond({ lowest: query.end, erasure, ...popped, ...this.#readers(query) })),
       );
       return;
     }

@@ -15,7 +15,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queue.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { coordinatorsOf, needsOf } from '../../delivery/work.ts';
+import { coordinatorsOf, needsOf, routeNeeds, routersOf } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -60,7 +60,7 @@ export class HolderQueries {
 
   /** Returns null if a coordinator has not answered, or if the deciding queue does not consume the records. */
   *ask(holders: Holders, range: OffsetRange, readsPages: boolean): Task<Holdings | null> {
-    const { log } = this.#owner;
+    const { log, identity, metadata } = this.#owner;
     const coordinators = this.#coordinatorsOf(holders);
     if (coordinators.length === 0) return null;
     const query = {
@@ -79,6 +79,10 @@ export class HolderQueries {
       if (answer.erasure?.bits) holdAll(held, answer.erasure.bits);
       held.unread += answer.erasure?.unread ?? 0;
     }
+    const whole = { identity, end: range.before };
+    const needs = holders.includesOthers ? [needsOf(metadata, whole, answers)] : routeNeeds(metadata, whole);
+    // The range of reports is one of their jobs' log.
+    for (const { lowest } of holders.ofReports ? [] : needs) hold(held, lowest, range.before);
     return answers.some(({ erasure }) => erasure?.isConsumed) && !this.#popGroups.hasLostQueue ? held : null;
   }
 
@@ -97,7 +101,9 @@ export class HolderQueries {
     const answers = yield* this.#collect(coordinatorsOf(metadata, 'work'), query);
     if (answers === null) return null;
     const { unstarted } = needsOf(metadata, { identity, end }, answers);
-    return answers.reduce((sum, { lost = 0 }) => sum + lost, unstarted.length * (end - begin));
+    const ofRoutes = (routersOf(metadata, identity) ?? []).map(({ offset }) => end - Math.max(begin, offset));
+    const counts = [unstarted.length * (end - begin), ...ofRoutes, ...answers.map(({ lost = 0 }) => lost)];
+    return counts.reduce((sum, count) => sum + Math.max(0, count), 0);
   }
 
   *#collect(

@@ -27,6 +27,7 @@ import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import type { GroupsReply } from '../../../src/requests/groups.ts';
 import type { CountScheduledReply } from '../../../src/requests/scheduling.ts';
 import { actorsInUse, queueLogsInUse } from '../../delivery/in-use.ts';
+import { routersOf } from '../../delivery/work.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
@@ -210,9 +211,23 @@ export class Survey {
     if (answers.some(({ isEstimate }) => isEstimate)) this.note('The counts of large backlogs are estimates.');
     const dependents = answers.flatMap((answer) => answer.dependents);
     const others = this.#componentsWithoutOffsets(query, dependents);
+    const routes = this.#unrouted(query.spans);
     return {
-      dependents: [...dependents, ...others.dependents],
-      lowest: [...answers, others].flatMap(({ lowest }) => lowest),
+      dependents: [...dependents, ...others.dependents, ...routes.dependents],
+      lowest: [...answers, others, routes].flatMap(({ lowest }) => lowest),
+    };
+  }
+
+  /** The records that plugins have yet to examine for routes. */
+  #unrouted(spans: readonly OffsetSpan[]): Backlogs {
+    const waiting = spans.flatMap(({ topic, partition: index, log, begin, before }) =>
+      (routersOf(this.#context.metadata, { topic, index }) ?? [])
+        .map(({ name, offset }) => ({ name, log, from: Math.max(begin, offset), before }))
+        .filter(({ from }) => from < before),
+    );
+    return {
+      dependents: waiting.map(({ name, from, before }) => ({ kind: 'plugin', name, unconsumed: before - from })),
+      lowest: waiting.map(({ log, from }) => [log, from]),
     };
   }
 

@@ -78,6 +78,8 @@ test('retention waits for a plugin that routes the topic, also while it is disab
     return /waits for (the )?plugin router/.test((await callboard(['topic', 'describe', topic], node)).stdout);
   });
   t.true((await beginOf()) <= offset);
+  const { dependents } = await client.call({ call: 'dependents', of: 'topic', name: topic });
+  t.like(dependents, [{ kind: 'plugin', name: 'router' }]);
   await admin.changePlugin('router', 'enable');
   await until(async () => (await producer.send({ topic })) && (await beginOf()) > offset);
   t.like((await admin.describeTopic('copies')).partitions, [{ end: 1 }]);

@@ -183,6 +183,35 @@ test.serial('a worker that starts with "from" at the end skips nothing in an add
   });
 });
 
+test.serial('erasure spares the records that a plugin has yet to route, and a limit counts them', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    let routers = ['router'];
+    for (const { metadata } of site.cluster.nodes.flatMap(({ inits }) => inits)) metadata.routersOf = () => routers;
+    const erased = yield* site.backlog('erased', { retentionMs: -1, eraseWithinMs: 60_000 });
+    t.is(yield* site.finish(partOf(erased)), 5);
+    yield* site.broker.publish(yield* site.broker.createTopic('brief', { ...SHORT, keepUnconsumed: false }), 3);
+    yield* site.cluster.sleep(120_000);
+    t.deepEqual([yield* site.stored(erased), site.metric('topic_recent_discards')], [5, 3]);
+    routers = [];
+    yield* site.cluster.sleep(60_000);
+    t.is(yield* site.stored(erased), 0);
+  });
+});
+
+test.serial('erasure spares the records of an added partition that only one of two queues has read', (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    const { id: topicId } = yield* site.backlog('erased', { retentionMs: -1, eraseWithinMs: 60_000 });
+    yield* site.call({ call: 'defineQueue', name: 'idle', create: 'native', topics: [topicId] });
+    const topic = yield* grow(site, 'erased');
+    yield* site.broker.call({ call: 'declareQueue', queue: partOf(topic, 1) });
+    t.is(yield* site.finish(partOf(topic, 1)), 1);
+    yield* site.cluster.sleep(120_000);
+    t.is(yield* site.stored(topic), 6);
+  });
+});
+
 test.serial('a chosen limit discards unfinished messages, and counts them', (t) => {
   const site = new Site(1, true);
   site.run(function* () {
