@@ -151,17 +151,16 @@ export class Retention {
     if (identity === null) return {};
     const { state, client } = this.#engine;
     const name = client.topics.get(identity.topic)?.name;
-    const isRevoked = this.#queuesOf('revoked', query.log);
     for (const queue of this.#workQueues(query)) {
       const { ref } = queue;
       if (!('topic' in ref)) {
         // It has read a deleted topic of this name, and its user lacks the right to read this one.
         const bindings = [...(state.following.bindings.get(queue.id)?.values() ?? [])];
         const isBound = state.followers.get(identity.topic)?.has(queue.id) || queue.settings.deadLetterTopic === name;
-        if (!isBound && bindings.some((binding) => binding.name === name) && !isRevoked(queue)) readers.add(ref.name);
+        if (!isBound && bindings.some((binding) => binding.name === name)) readers.add(ref.name);
       } else if (ref.topic !== identity.topic) continue;
       else if (ref.partition === identity.index) started.add(ref.name);
-      else if (!isRevoked(queue)) readers.add(ref.name);
+      else readers.add(ref.name);
     }
     return { readers: [...readers], started: [...started] };
   }
@@ -187,7 +186,7 @@ export class Retention {
     return popGroups.length > 0 ? { popGroups } : {};
   }
 
-  /** A revoked queue loses its records as it would in a topic with `keepUnconsumed=false`. */
+  /** A revoked session or group keeps no records. A native queue is never revoked, because a missing right only delays its work. */
   #queuesOf(kind: keyof ForeignConsumers, log: LogRange['log']): (queue: Queue) => boolean {
     const { client, security, extensions } = this.#engine;
     const topic = client.topics.ownerOf(log)?.topic;
@@ -195,6 +194,7 @@ export class Retention {
     return (queue) => {
       if (consumers === undefined) return false;
       const { extension, ref, runAs } = queue;
+      if (kind === 'revoked' && extension === undefined && !followsRetention(this.#engine, queue)) return false;
       if (extension === undefined)
         return consumers.hasGroup(ref.name, runAs ? declarersOf(runAs).map(({ user }) => user) : []);
       const readers = extensions.get(extension)?.readersOf?.(queue);

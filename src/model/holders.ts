@@ -91,3 +91,7 @@ function remedyFor({ kind, name }: Holder, topic: string): string {
 /** Names a holder, and the command that frees what it holds. */
 export const holderText = (holder: Holder, topic: string): string =>
   `Retention of ${topic} waits for ${consumerText(holder)}. ${remedyFor(holder, topic)}`;
+
+/** For a user who may not describe the holder, such as the owner of a topic that another app has read. */
+export const unnamedHolderText = (topic: string): string =>
+  `Retention of ${topic} waits for a consumer that is not named here. An administrator can see and delete it. To give up the expired messages of all consumers, run "callboard topic alter ${topic} --set keepUnconsumed=false".`;

@@ -18,7 +18,7 @@ import {
   unstartedBacklogs,
 } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
-import { deadLetterOwners, holderText } from '../../../src/model/holders.ts';
+import { deadLetterOwners, holderText, unnamedHolderText } from '../../../src/model/holders.ts';
 import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
 import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
@@ -281,10 +281,7 @@ export class Survey {
   /** Names the consumers for which the topic's retention is waiting. */
   noteHolders({ name }: Topic, partitions: readonly Measured[]): void {
     const all = partitions.flatMap(({ holders = [] }) => holders.map((one) => ({ ...one, unconsumed: 0 })));
-    for (const one of this.shown(all))
-      this.note(
-        one.consumers ? `Retention of ${name} waits for a consumer that is not named here.` : holderText(one, name),
-      );
+    for (const one of this.shown(all)) this.note(one.consumers ? unnamedHolderText(name) : holderText(one, name));
   }
 
   /** Adds everything that depends on the topics, and returns the number of their offsets. */

@@ -50,7 +50,7 @@ export function appCommand(context: CommandContext): Command {
 }
 
 const KEPT_BACKLOGS =
-  '\nIts queues, groups and shared subscriptions remain. They no longer keep messages of another app, but can keep those of other topics.';
+  '\nIts queues keep their messages until you delete them. Its groups and MQTT sessions remain, but no longer keep the messages of another app.';
 
 function withLimits(target: Command, showsDefaults: boolean): Command {
   for (const limit of APP_LIMITS) {

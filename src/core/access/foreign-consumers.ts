@@ -19,7 +19,7 @@ type TopicName = Pick<Topic, 'id' | 'name'>;
 
 /** Both are valid for one turn. Other users may have rights that only their logins show, so they belong to neither. */
 export interface ForeignConsumers {
-  /** Other apps without the right to read. They keep nothing. */
+  /** Other apps without the right to read. Their groups and MQTT sessions keep nothing. */
   readonly revoked: Consumers;
   /** Other apps, and users who may only read. They must not fill the app. */
   readonly guests: Consumers;

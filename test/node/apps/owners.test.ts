@@ -169,3 +169,21 @@ test("an app's contents tell delayed and retained messages from its records", as
     until(kilobytes, { accept: (text) => text === 'later.t 20 0,later.mqtt 0 5', timeoutMs: 30_000 }),
   );
 });
+
+test("the owner of a topic is told how to free what a former guest's queue keeps", async (t) => {
+  const [owner, guest] = await Promise.all([create('lender'), create('borrower')]);
+  const [name, own, producer] = ['lender.events', owner.client.admin(), owner.client.producer()];
+  await own.createTopic(name, { settings: { retentionMs: 1, segmentMs: 1_000 } });
+  t.like(await run(`app grant borrower consume ${name}`), { code: 0 });
+  await guest.http('POST /queues', { name: 'borrower.events', topics: [name] });
+  t.like(await run(`app revoke borrower consume ${name}`), { code: 0 });
+  const beginOf = async () => ((await own.describeTopic(name)).partitions[0] as { begin: number }).begin;
+  await until(async () => {
+    await producer.send({ topic: name });
+    const { notes } = await owner.client.call({ call: 'dependents', of: 'topic', name });
+    return notes.join().includes(`callboard topic alter ${name} --set keepUnconsumed=false`);
+  });
+  t.is(await beginOf(), 0);
+  await own.alterTopic(name, { settings: { keepUnconsumed: false } });
+  await until(async () => (await beginOf()) > 0);
+});

@@ -1,4 +1,4 @@
-/** The consumers of an app keep another app's records only while they may read them, also after a restart. */
+/** An app's groups and sessions keep another app's records only while they may read them. Its queues keep them regardless. */
 import test from 'ava';
 import { foreignConsumers } from '../../../src/core/access/foreign-consumers.ts';
 import { documentKeys, Policy } from '../../../src/core/access/policy.ts';
@@ -40,8 +40,9 @@ const HOLDS = {
   session: subscription(''),
   shared: subscription('$share/g/'),
 } satisfies Record<string, Hold>;
+const QUEUES = ['queue', 'indexed'];
 
-test('a revocation ends every kind of hold, and consumers with the right lose nothing', async (t) => {
+test('a revocation ends the holds of groups and sessions, while queues and consumers with the right lose nothing', async (t) => {
   t.timeout(180_000);
   let node = await appNode();
   t.teardown(() => node.stop());
@@ -58,15 +59,18 @@ test('a revocation ends every kind of hold, and consumers with the right lose no
   const untilFull = (name: string, wanted = true) =>
     until(`${name} full: ${wanted}`, async () => (await node.admin.http(`GET /apps/${name}`)).full === wanted);
 
-  // `freed` has only consumers of the revoked app. The app named after each kind also has one that keeps its right.
+  // `freed` has only the revoked app's groups and sessions. The app named after each kind has a consumer of that kind from
+  // the revoked app, and unless that is a queue, another that keeps its right.
   const owners = [...Object.keys(HOLDS), 'freed'];
   for (const owner of owners) {
     await node.admin.http('POST /apps', { name: owner, storedBytesMax: LARGE.length });
     for (const reader of Object.keys(readers)) await grant(reader, owner);
   }
   for (const [kind, hold] of Object.entries(HOLDS)) {
+    await hold(readers.gone, `gone.${kind}`, kind);
+    if (QUEUES.includes(kind)) continue;
     await hold(readers.gone, `gone.freed-${kind}`, 'freed');
-    for (const [reader, app] of Object.entries(readers)) await hold(app, `${reader}.${kind}`, kind);
+    await hold(readers.stays, `stays.${kind}`, kind);
   }
   for (const owner of owners) await publish(owner);
   for (const owner of owners) await untilFull(owner);
@@ -93,11 +97,13 @@ test('a revocation ends every kind of hold, and consumers with the right lose no
   await grant('gone', 'freed');
   await publisher.publish('freed/a', 'granted');
   t.deepEqual(await (await gone.mqtt(persistent('gone.freed-session'))).take(), ['freed/a=granted']);
-  for (const kind of ['queue', 'indexed'])
-    for await (const { value } of gone.client.queue({ queue: `gone.freed-${kind}`, topics: 'freed.mqtt' })) {
-      t.is(String(value), 'hidden', kind);
+  for (const kind of QUEUES) {
+    await grant('gone', kind);
+    for await (const { value } of gone.client.queue({ queue: `gone.${kind}`, topics: `${kind}.mqtt` })) {
+      t.is(String(value), LARGE, kind);
       break;
     }
+  }
 });
 
 test('a consumer keeps its records unless all its users are other apps without the right', (t) => {
