@@ -154,13 +154,19 @@ export class DeadLetterWriter {
     return window.reportBytes < REPORTS_BYTES_MAX && pending < REPORTS_BYTES_MAX && bytes < MOVES_BYTES_FOR_REPORTS;
   }
 
-  /** Stores a report on an attempt that has not finished its job. The job goes on even if that is refused. */
-  writeReport(queue: Queue, job: RecordLocation, attempt: number, report: Uint8Array, event: ReportEvent): void {
+  /** Stores a report on an attempt that has not finished its job. Returns the refusal, which does not stop the job. */
+  writeReport(
+    queue: Queue,
+    job: RecordLocation,
+    attempt: number,
+    report: Uint8Array,
+    event: ReportEvent,
+  ): Fault | null {
     const name = resultsTopicOf(queue.ref.name);
     const { topics, context } = this.#client;
     const topic = topics.get(name);
     const owner = topics.ownerOf(job.log);
-    if (owner === undefined) return;
+    if (owner === undefined) return null;
     const source = owner.topic.id;
     const address = addressOf(owner.topic.name, { partition: owner.index, offset: job.logOffset });
     const withEvent = ({ headers, ...record }: NewMessage): NewMessage => ({
@@ -180,6 +186,7 @@ export class DeadLetterWriter {
             reportKindOf(queue),
           )));
     if (refusal !== null) noteRefusal(context, 'dead_letter', queue.ref.name, refusal);
+    return refusal;
   }
 
   /** Its attempt is 0, so that it does not hide the worker's latest report. */

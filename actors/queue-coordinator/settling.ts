@@ -1,8 +1,8 @@
 /** Handles `settle`: ends or extends leases, with the reports of jobs, and moves acked messages on request. */
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import type { Settlement } from '../../src/model/queue.ts';
-import type { SettleRequest } from '../../src/requests/queues.ts';
+import type { SettleReply, SettleRequest } from '../../src/requests/queues.ts';
 import { removeMessages } from './browsing.ts';
 import { boundOwner, type Caller } from './consumers.ts';
 import type { Moves } from './roles.ts';
@@ -24,9 +24,9 @@ export function settle(
   const outcomes = settlements.map((settlement) => {
     const holder = ownerOf(settlement.first);
     if (moveTo === undefined || settlement.action !== 'ack') {
-      const settled = settleWithReport(engine, queue, settlement, holder);
+      const outcome = settleWithReport(engine, queue, settlement, holder);
       const isReplaced = settlement.action === 'nack' && queue.isReplaced(settlement.first);
-      return settled.ok ? { leaseId: settled.value, ...(isReplaced && { isReplaced }) } : { fault: settled.fault };
+      return isReplaced && 'leaseId' in outcome ? { ...outcome, isReplaced } : outcome;
     }
     const held = queue.held(settlement, holder);
     for (const { entry, leaseId } of held.ok ? held.value : []) moving.set(entry.position, leaseId);
@@ -68,17 +68,22 @@ function settleWithReport(
   queue: Queue,
   settlement: Settlement,
   holder: string | undefined,
-): Result<number> {
+): SettleReply['outcomes'][number] {
   const { report, first, action } = settlement;
   const slot = report && queue.window.get(first);
   const attempt = slot?.deliveries ?? 0;
   const settled = queue.settle(settlement, holder);
-  if (!settled.ok || report === undefined || slot === undefined) return settled;
+  if (!settled.ok) return { fault: settled.fault };
+  const outcome = { leaseId: settled.value };
+  if (report === undefined || slot === undefined) return outcome;
   if (slot.state === 'dead') queue.window.setReport(slot, report);
-  else {
+  else if (slot.reason !== 'cancelled') {
     const failure = slot.state === 'parked' || queue.isReplaced(first) ? 'failed' : 'retrying';
     const event = action === 'extend' ? 'progress' : action === 'release' ? 'postponed' : failure;
-    if (slot.reason !== 'cancelled') engine.deadLetters.writeReport(queue, slot.entry, attempt, report, event);
+    const refusal = engine.deadLetters.writeReport(queue, slot.entry, attempt, report, event);
+    if (refusal === null) return outcome;
+    const message = `the progress and log of a job in ${queue.ref.name} were not stored: ${refusal.message}`;
+    return { ...outcome, reportFault: { ...refusal, message } };
   }
-  return settled;
+  return outcome;
 }

@@ -90,9 +90,12 @@ export interface SettleRequest extends Call<'settle'> {
 
 export interface SettleReply {
   readonly call: 'settle';
-  /** `isReplaced`: a nack has ended its job, because a later job with the same id takes its place. */
+  /**
+   * `isReplaced`: a nack has ended its job, because a later job with the same id takes its place.
+   * `reportFault`: the settlement has taken effect, but its report was not stored.
+   */
   readonly outcomes: readonly (
-    | { readonly leaseId: number; readonly isReplaced?: boolean }
+    | { readonly leaseId: number; readonly isReplaced?: boolean; readonly reportFault?: Fault }
     | { readonly fault: Fault }
   )[];
 }

@@ -14,7 +14,7 @@ import { errorText } from '../queue/content.ts';
 import { jobIdOf } from '../queue/entries.ts';
 import type { AttemptReport } from '../queue/job-lookup.ts';
 import { amendSettlements, type QueueMessage, reportsStarts } from '../queue/queue-message.ts';
-import { type Decision, wasOvertaken, wasReplaced } from '../queue/settler.ts';
+import { type Decision, wasOvertaken, wasReplaced, wasReportRefused } from '../queue/settler.ts';
 import type { Reporter } from '../reporter.ts';
 import { isInstance, thrownMessage, thrownStack } from '../thrown.ts';
 import { ignore } from '../wait.ts';
@@ -187,6 +187,7 @@ export class Attempt implements RunningJob {
   #sent(decision: Decision, committed: Promise<void>): void {
     const { action, reason = '' } = decision;
     if (action === 'nack') nacks.set(this.message, decision);
+    if (action === 'extend' && decision.report) committed.then(() => this.#repeatIfRefused(decision), ignore);
     const { onCompleted, onFailed, onStalled } = this.#listeners;
     if (!onCompleted && !onFailed && !onStalled) return;
     const { result, error } = this.#outcome;
@@ -209,6 +210,13 @@ export class Attempt implements RunningJob {
       onStalled?.(this.#event);
     };
     committed.then(stored, refused).catch(ignore);
+  }
+
+  /** Each report has the whole progress and log, so the next renewal of the lease makes up for a refused one. */
+  #repeatIfRefused(decision: Decision): void {
+    if (!wasReportRefused(decision)) return;
+    this.#hasNews = true;
+    this.#hasProgressed = this.#progress !== undefined;
   }
 
   #reportLater(): void {

@@ -33,11 +33,14 @@ const UNHEEDED: ResponseHandler = { done: ignore, lost: ignore };
 
 const overtaken = new WeakSet<Decision>();
 const replaced = new WeakSet<Decision>();
+const unreported = new WeakSet<Decision>();
 
 /** Whether a job was cancelled before this decision about it arrived. Ask once the decision is committed. */
 export const wasOvertaken = (decision: Decision): boolean => overtaken.has(decision);
 /** The same for a nack of a job that was replaced, and so is not retried. */
 export const wasReplaced = (decision: Decision): boolean => replaced.has(decision);
+/** The same for a decision that has taken effect without its report. */
+export const wasReportRefused = (decision: Decision): boolean => unreported.has(decision);
 
 export class Settler {
   readonly reporter: Reporter;
@@ -119,9 +122,14 @@ export class Settler {
       const stopKeeping = this.#keeper.keep(queue, settlements);
       try {
         const { outcomes } = await this.#connection.call({ call: 'settle', queue, settlements }, {}, this.#generation);
-        for (const [index, { decision }] of ranges.entries())
-          if (Object(outcomes[index]).leaseId === 0) overtaken.add(decision);
-          else if (Object(outcomes[index]).isReplaced) replaced.add(decision);
+        for (const [index, { decision }] of ranges.entries()) {
+          const { leaseId, isReplaced, reportFault } = Object(outcomes[index]);
+          if (leaseId === 0) overtaken.add(decision);
+          else if (isReplaced) replaced.add(decision);
+          if (reportFault === undefined) continue;
+          unreported.add(decision);
+          this.#onError(CallboardError.from(reportFault));
+        }
         return outcomes.map((outcome) => ('fault' in outcome ? CallboardError.from(outcome.fault) : null));
       } catch (thrown) {
         const error = toError(thrown);

@@ -137,6 +137,27 @@ test.serial('refused dead letters that expire all wait until their topic takes t
   t.like(await until(report, { accept: (queue) => queue?.totals.deadLettered === 5 }), { parked: 0 });
 });
 
+test.serial("a job's refused progress is reported to its worker, and stored once the right is back", async (t) => {
+  const builder = await user('builder', 'all topic *', 'all group builds');
+  const errors: string[] = [];
+  const onError = ({ message }: Error) => void errors.push(message);
+  const jobs = (await builder.native()).jobs('builds', { settings: { leaseMs: 3_000 }, onError });
+  const job = await jobs.add('build', {});
+  const denial = { ...rule('builder', 'write topic builds.results'), effect: 'deny' } as const;
+  await access.addRules([denial]);
+  const finish = Promise.withResolvers<void>();
+  t.teardown(() => finish.resolve());
+  void jobs.work(({ progress }) => {
+    progress(50);
+    return finish.promise;
+  });
+  t.regex(await until(() => errors[0]), /progress and log of a job in builds were not stored: user builder/);
+  await access.removeRules([denial]);
+  await until(async () => (await jobs.get(job.id))?.progress === 50);
+  finish.resolve();
+  await job.result();
+});
+
 test.serial('a delayed message waits while its topic is read-only', async (t) => {
   const { id } = await topic('frozen');
   const place = { topic: id, partition: 0 as PartitionIndex };

@@ -198,7 +198,13 @@ const settle: Call<'settle'> = {
   },
   reply: plainFields('settle', {
     outcomes: batchOf(
-      orFault(struct<{ leaseId: number; isReplaced?: boolean }>({ leaseId: natural(), isReplaced: optional(flag) })),
+      orFault(
+        struct<{ leaseId: number; isReplaced?: boolean; reportFault?: Fault }>({
+          leaseId: natural(),
+          isReplaced: optional(flag),
+          reportFault: optional(faultShape),
+        }),
+      ),
     ),
   }),
 };
