@@ -82,6 +82,7 @@ export class GroupRetry {
   /**
    * Like {@link retry}. But if the broker refuses the copy because its original has been deleted, this returns the message
    * for another attempt in place, or an error to report once its attempts are used up.
+   * @throws instead of giving up a message of the retry topic, which is still stored there and must stay uncommitted.
    */
   async retryOrKeep(
     message: Message,
@@ -98,7 +99,10 @@ export class GroupRetry {
       if (!toError(refusal).message.endsWith(ORIGINAL_DELETED)) throw refusal;
       const waitedMs = (this.#inPlace.get(message)?.waitedMs ?? 0) + Math.max(1, delayMs);
       const hasAttempts = deliveriesMax < 0 || deliveries < deliveriesMax;
-      if (!mayWait || !hasAttempts || waitedMs > IN_PLACE_MS_MAX) return givenUp(message, deliveries, error);
+      if (!mayWait || !hasAttempts || waitedMs > IN_PLACE_MS_MAX) {
+        if (this.isRetry(message)) throw refusal;
+        return givenUp(message, deliveries, error);
+      }
       // A new object gets a new signal.
       const again = withHelpers({ ...message });
       this.#inPlace.set(again, { deliveries, waitedMs });

@@ -17,7 +17,7 @@ import { committedMessages, inBatches } from './records.ts';
 
 const READ_BYTES = 256 * KIB;
 const MESSAGES_MAX = 1_000;
-/** Bounds the search of the retry topic for one batch. */
+/** Bounds the search of the retry topic for one batch, beyond the first read of each partition. */
 const SEARCH_READS_MAX = 16;
 
 export const groupOfCopies = (topic: string): string | undefined => /^(.+)\.(?:retry|dlq)$/.exec(topic)?.[1];
@@ -103,7 +103,8 @@ export class RetriedRecords {
     for (const [index, log] of topic.partitions.entries()) {
       const own = committed?.parts.find((part) => part.topic === topic.id && part.partition === index);
       const begin = await broker.partition<'found'>(log, { type: 'find', at: 'begin' });
-      for (let offset = Math.max(begin.offset, own?.offset ?? 0); reads < SEARCH_READS_MAX; reads++) {
+      const first = Math.max(begin.offset, own?.offset ?? 0);
+      for (let offset = first; offset === first || reads++ < SEARCH_READS_MAX; ) {
         const { messages, next } = await this.#read(log, offset);
         if (next <= offset) break;
         for (const message of messages) found.add(identityOf(message));

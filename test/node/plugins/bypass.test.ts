@@ -196,6 +196,50 @@ test('run() retries in place if the original is gone, and reports the message th
   t.like(errors.at(-1), { code: 'REJECTED_RECORD', delivery: { topic, offset: 0, deliveryCount: 3, isFinal: true } });
 });
 
+/** Writes a retry of the group into each of these partitions of its retry topic. Their original has been deleted. */
+async function strandRetries(group: string, partitions: number): Promise<void> {
+  await producer.send({ topic: group, value: 'a' });
+  await deleteFirstRecord(node, group, ADMIN);
+  await ann.admin().createTopic(`${group}.retry`, { partitions });
+  await root.admin().changePlugin('seal', 'disable');
+  const headers = { ...historyOf(group), 'dlq.queue': group };
+  await producer.sendBatch(
+    Array.from({ length: partitions }, (_, partition) => ({
+      topic: `${group}.retry`,
+      partition,
+      value: `${partition}`,
+      headers,
+    })),
+  );
+  await root.admin().changePlugin('seal', 'enable');
+}
+
+test('a stored retry vouches for its copy, however many partitions have retries waiting', async (t) => {
+  const group = 'shop.wide';
+  await strandRetries(group, 17);
+  await using consumer = ann.consumer({ group, topics: group, retry: true, autoCommitMs: 0 });
+  for await (const message of consumer) {
+    if (message.partition !== 16) continue;
+    await consumer.reject(message);
+    break;
+  }
+  t.deepEqual(await readTexts(root, `${group}.dlq`, 1), ['16']);
+});
+
+test('run() stops instead of skipping a message of the retry topic whose copy is refused', async (t) => {
+  const group = 'shop.stuck';
+  await strandRetries(group, 1);
+  await using consumer = ann.consumer({ group, topics: group, retry: { deliveriesMax: 1 }, onError: () => {} });
+  const running = consumer.run(
+    async () => {
+      await deleteFirstRecord(node, `${group}.retry`, ADMIN);
+      throw new Error('not good');
+    },
+    { signal: AbortSignal.timeout(20_000) },
+  );
+  await t.throwsAsync(running, { message: /original of this retry has been deleted/ });
+});
+
 test('with guardMoves off, dead letters and redrives enter an intercepted topic unchanged', async (t) => {
   await failOne('direct', 'first', 'lax');
   await failOne('indirect', 'second');
