@@ -18,6 +18,7 @@ import { notSupported, supports } from '../../src/model/features.ts';
 import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import { isRestoreLink } from '../../src/model/mirror/link.ts';
+import { matchesTopic } from '../../src/model/plugins.ts';
 import type {
   AppendAtRequest,
   BackupRequest,
@@ -178,6 +179,24 @@ function stepOf(asked: RestoreRequest): Result<RestoreStep> {
   return ok({ action: isWhole || action === 'finishTopic' ? action : 'beginTopic', id, records: records.value });
 }
 
+/** A topic that is restored under another name must not bring its records to an interceptor that has not seen them. */
+function checkInterceptors({ plugins }: RequestContext, record: unknown): Fault | null {
+  const { topic, formerName } = Object(record);
+  const name: unknown = topic?.name;
+  if (!plugins || typeof name !== 'string' || typeof formerName !== 'string' || name === formerName) return null;
+  const guards = plugins.guardsOf([name]);
+  if (guards === null) return fault('UNAVAILABLE', 'the plugins are still being loaded');
+  const bypassed = guards.find(({ patterns }) => !matchesTopic(patterns, formerName));
+  if (bypassed === undefined) return null;
+  return {
+    ...fault(
+      'TOPIC_DENIED',
+      `restoring ${formerName} as ${name} would bypass the interceptor of plugin ${bypassed.name}`,
+    ),
+    hint: `Restore it under a name that is not intercepted, and publish its records to ${name}.`,
+  };
+}
+
 const isOfConsumers = ({ action }: RestoreRequest): boolean => CONSUMER_ACTIONS.some((one) => one === action);
 
 function* restore(context: RequestContext, asked: RestoreRequest): Handler {
@@ -195,6 +214,8 @@ function* restore(context: RequestContext, asked: RestoreRequest): Handler {
   }
   const step = stepOf(asked);
   if (!step.ok) return step;
+  const bypass = step.value.action === 'beginTopic' ? checkInterceptors(context, step.value.records[0]) : null;
+  if (bypass !== null) return { ok: false, fault: bypass };
   const validateOnly = asked.action === 'check' || asked.action === 'checkTopic';
   const result = yield* changeCatalog<'restored'>(context, { type: 'restore', step: step.value, validateOnly });
   if (!result.ok) return result;

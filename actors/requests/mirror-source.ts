@@ -30,7 +30,7 @@ import {
   POSITION,
   type TopicFacts,
 } from '../../src/model/mirror/state.ts';
-import { pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
+import { matchesTopic, NO_HOOKS, pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { undoEntries, undoEntry } from '../../src/model/undo.ts';
 import type { LogId } from '../../src/requests/backups.ts';
@@ -79,12 +79,13 @@ function withSelections({ metadata }: RequestContext, topics: readonly TopicFact
   });
 }
 
-function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undefined {
+function factsOf({ metadata, plugins }: RequestContext, name: string): TopicFacts | undefined {
   const topic = metadata.topic(name);
   const attachments = ATTACHMENTS.map((kind) => [kind, attachmentOf(metadata.documents, kind, name)]);
   const consumers = componentsOf(metadata.documents)
     .readersOf(name)
     .map(({ group }) => group);
+  const { names, intercepts } = plugins?.hooks() ?? NO_HOOKS;
   const undoable = (topic?.shortened ?? []).flatMap(({ undo }) => {
     const entry = undoEntry(metadata.documents, undo);
     return entry
@@ -103,6 +104,7 @@ function factsOf({ metadata }: RequestContext, name: string): TopicFacts | undef
       ...topic,
       ...(undoable.length > 0 && { undoable }),
       consumers: consumers.sort(),
+      interceptors: names.filter((_, index) => matchesTopic(intercepts[index] ?? [], name)),
       attachments: Object.fromEntries(attachments),
     }
   );

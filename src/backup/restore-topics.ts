@@ -84,9 +84,13 @@ const absent = (cluster: Cluster, topics: readonly Topic[]): Topic[] =>
   topics.filter(({ name }) => !cluster.topics.has(name));
 
 async function restoreRecords(restore: Restore, chosen: readonly Topic[]): Promise<Restored> {
-  const { cluster, copy, choice } = restore;
+  const { backup, cluster, copy, choice } = restore;
   const recordOf = (topic: Topic) => [
-    { type: 'topic', topic: choice.retention === false ? withoutRetention(topic) : topic },
+    {
+      type: 'topic',
+      topic: choice.retention === false ? withoutRetention(topic) : topic,
+      formerName: backup.topics.get(topic.id)?.name,
+    },
   ];
   const notes: string[] = [];
   const [topics, unchanged]: [Topic[], Topic[]] = [[], []];

@@ -324,7 +324,7 @@ export interface Plugin<Inbox = never, Options = UntypedOptions> extends Behavio
     readonly routesTo?: Topics;
     /** Default: the `plugin.onFailure` setting. */
     readonly onFailure?: 'open' | 'closed';
-    /** Refuses dead letters, redrives, routes and publishes by other interceptors that would bypass it. Default: true. */
+    /** Refuses dead letters, redrives, restores, mirrors, routes and publishes by other interceptors that would bypass it. Default: true. */
     readonly guardMoves?: boolean;
     /** Runs again when a producer retries, and should then give the same verdict. No verdict accepts the record. */
     handle(

@@ -56,6 +56,7 @@ const isTopic = ({
   grownAt,
   own = [],
   consumers = [],
+  interceptors = [],
   settings,
   attachments,
   shortened = [],
@@ -69,7 +70,7 @@ const isTopic = ({
   [id, ...partitions, ...(origin ? origin.firstIds : []), ...(origin?.adoptedTo?.flat() ?? [])].every(isCount) &&
   [grownAt ?? 0, ...(origin?.copiedTo ?? [])].every(isCount) &&
   [...(origin?.adopted?.repeats ?? []), ...(origin?.adopted?.queues ?? [])].every(isText) &&
-  [...own, ...consumers, settings.engine].every(isText) &&
+  [...own, ...consumers, ...interceptors, settings.engine].every(isText) &&
   Object.values(attachments).every((json) => isJson(json));
 
 const isCut = ({ logs, markers, version, counters = {}, definitions = [], undoable = [] }: StateCut): boolean =>

@@ -50,6 +50,8 @@ export function attachmentOf(documents: Documents, kind: Attachment, topic: stri
 export interface TopicFacts extends Topic {
   /** The groups of the plugins and connectors that read it. */
   readonly consumers?: readonly string[];
+  /** The plugins that intercept it. Absent if the source is 0.6.0 or older. */
+  readonly interceptors?: readonly string[];
   /** The entries of those in `shortened` that can still be undone. */
   readonly undoable?: readonly Pick<UndoBase, 'id' | 'action' | 'subject' | 'at' | 'messages' | 'bytes'>[];
   /** Of the mirror that it was promoted from. Only the first such topic in a response has it. */

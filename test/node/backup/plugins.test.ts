@@ -60,3 +60,16 @@ test('a topic that is restored under another name keeps the time of its growth',
   t.truthy(grownAt);
   t.like(await backedUpTopic(t, client, 'copy'), { grownAt });
 });
+
+test('a topic is restored under an intercepted name only if that interceptor has seen its records', async (t) => {
+  const { producer, run } = await start(t, { plugins });
+  const folder = join(temporaryFolder(t), 'backups');
+  await producer.sendBatch(['plain', 'stamps'].map((topic) => ({ topic, value: 'a' })));
+  await run('create', '--to', folder);
+  const restore = (topic: string) => run('restore', '--from', folder, '--topics', topic, '--as', 'parcels');
+  t.regex(
+    JSON.stringify(await restore('plain')),
+    /restoring plain as parcels would bypass the interceptor of plugin stamps/,
+  );
+  t.like(await restore('stamps'), { code: 0 });
+});

@@ -11,9 +11,14 @@ import { apiClient } from '../../support/http.ts';
 import { append, batch } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { caughtUp, problemOf, recordsIn, runCli, site } from '../../support/mirror/support.ts';
+import { fixture } from '../../support/plugins.ts';
 import { until } from '../../support/until.ts';
 
-const [old, own] = [await site(), await site({ 'alerts.intervalMs': 500 })];
+const intercepting = (topics: string) => ({
+  plugins: JSON.stringify([{ file: fixture('pass'), options: { topics } }]),
+});
+const old = await site(intercepting('guarded.seen'));
+const own = await site({ 'alerts.intervalMs': 500, ...intercepting('guarded.*') });
 const api = apiClient(own.url);
 const [oldWire, ownWire] = [await Wire.connect(old.kafkaPort), await Wire.connect(own.kafkaPort)];
 test.after.always(async () => {
@@ -419,4 +424,13 @@ test('a promotion waits until the source has been idle for idleMs', async (t) =>
   await t.throwsAsync(own.mirrors.promote('slow', { idleMs: 600_000, timeoutMs: 7_000 }), { code: 'TIMED_OUT' });
   await t.throwsAsync(own.mirrors.promote('slow', { idleMs: 1, force: true }), { message: /idleMs/ });
   await t.throwsAsync(own.send('slow', 'b'), { code: 'TOPIC_DENIED' });
+});
+
+test('a mirror copies an intercepted topic only if the source has the same interceptor', async (t) => {
+  for (const topic of ['guarded.seen', 'guarded.unseen']) await old.send(topic, 'a');
+  await t.throwsAsync(mirror('guarded'), {
+    message: /guarded.unseen: copying it bypasses the interceptor of plugin pass/,
+  });
+  await mirror('guarded', { topics: ['guarded.seen'] });
+  t.like(await contentsOf(own.client, 'guarded.seen'), [{ value: 'a' }]);
 });
