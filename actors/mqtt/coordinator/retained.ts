@@ -6,7 +6,7 @@
  */
 
 import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
-import type { Consumer, EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
+import type { Consumer } from '../../../src/core/delivery/consumer.ts';
 import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/core/routing/retained-index.ts';
 import { appOfTopic } from '../../../src/model/app.ts';
 import type { TopicSizes } from '../../../src/model/app-storage.ts';
@@ -46,7 +46,7 @@ import { RetainedShares } from './retained-shares.ts';
 import { RetainedSuccession } from './retained-succession.ts';
 import { RETAINED_QUEUE, type Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
-import { RETAINED_OWNER, WithheldRetained } from './withheld-retained.ts';
+import { WithheldRetained } from './withheld-retained.ts';
 
 /** A smaller store is snapshotted in the form that earlier releases read. */
 const PACKED_FROM = 100_000;
@@ -94,7 +94,7 @@ const recordOf = ({
 };
 
 export class RetainedStore implements Consumer {
-  readonly owner = RETAINED_OWNER;
+  readonly owner = 'retained';
   readonly credit = { messages: 0, bytes: 0 };
   readonly succession: RetainedSuccession;
   readonly #environment: Environment;
@@ -158,16 +158,19 @@ export class RetainedStore implements Consumer {
     if (!queue.ok) return queue.fault;
     this.#queue = queue.value;
     this.#queue.isDerived = true;
-    this.#withheld = new WithheldRetained(this.#environment, queue.value, () => this.#returnWithheld());
+    this.#withheld = new WithheldRetained(this.#environment, this.#sources, queue.value);
     this.succession.start();
     queue.value.subscribe(this);
     this.#work();
     return null;
   }
 
-  /** @param prefix the prefix index of the record's topic. */
-  enqueue(prefix: number, add: (queue: QueueHandle, options: EnqueueOptions) => void): void {
-    if (this.#queue !== undefined) add(this.#queue, { tag: prefix });
+  /**
+   * The queue for a record that is being routed. Undefined until the store has started.
+   * @param name undefined for a record of the retained topic, which needs no further right.
+   */
+  queueFor(name: string | undefined, topic: TopicId): QueueHandle | undefined {
+    return name === undefined ? this.#queue : this.#withheld?.queueFor(name, topic);
   }
 
   query({ filters, takesRuns }: RetainedQuery, respond: Respond<RetainedMatches>, isRepeated = false): void {
@@ -236,7 +239,6 @@ export class RetainedStore implements Consumer {
     const name = this.#sources.nameOf(0, message.key)?.text;
     const sourceLog = host.topics.get(message.topic)?.partitions[0];
     if (name === undefined || sourceLog === undefined) return;
-    this.#withheld?.discard(name);
     if (!message.value?.length) this.succession.noteDeleted(name);
     if (!this.#unsaved.has(name) && this.#index.get(name) === undefined) {
       if (!message.value?.length) return;
@@ -295,16 +297,13 @@ export class RetainedStore implements Consumer {
     return isMemoryLow && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
   }
 
-  /** Waits while messages are pending, because a newer one among them would be processed before a returned one. */
-  #returnWithheld(): void {
-    // The waiting queries must not take the returned messages for their own backlog.
-    if (this.#pending.length === 0) this.#processed -= this.#withheld?.returnAllowed() ?? 0;
-  }
-
   #afterBacklog(answer: () => void): void {
-    if (this.#withheld?.haveRulesChanged) this.#returnWithheld();
-    this.#queries.push({ afterProcessed: this.#processed + this.#backlog, answer });
-    this.drained();
+    const wait = (): void => {
+      this.#queries.push({ afterProcessed: this.#processed + this.#backlog, answer });
+      this.drained();
+    };
+    if (this.#withheld === undefined) wait();
+    else this.#withheld.whenMoved(wait);
   }
 
   /** Deletes expired messages, and forgets those whose topic is gone. */
@@ -418,8 +417,7 @@ export class RetainedStore implements Consumer {
       count++;
     }
     // A change of the queue between two records would put a checkpoint between them.
-    for (const { delivery } of this.#pending.slice(0, count))
-      if (!this.#withheld?.has(delivery.position)) this.#queue?.remove(delivery.position);
+    for (const { delivery } of this.#pending.slice(0, count)) this.#queue?.remove(delivery.position);
     this.#processed += count;
     if (this.size >= PACKED_FROM) this.#environment.host.features.enable('packedRetained');
     this.#pending = this.#pending.slice(count);
@@ -427,11 +425,12 @@ export class RetainedStore implements Consumer {
     this.credit.bytes = MIB;
     if (this.#pending.length > 0) this.#environment.host.after(MOVE_RETRY_MS, () => this.#work());
     else this.#queue?.wake();
+    this.#withheld?.resume();
     this.drained();
   }
 
   /** Returns false if the message must wait, because too many moves are pending. */
-  #process(message: StoredMessage, { tag: prefix, position }: Delivery): boolean {
+  #process(message: StoredMessage, { tag: prefix }: Delivery): boolean {
     const { topic, log, logOffset: offset, headers } = message;
     const name = this.#sources.nameOf(prefix, message.key)?.text;
     const target = this.#sources.retainedTopic;
@@ -443,8 +442,7 @@ export class RetainedStore implements Consumer {
         this.#environment.host.propose(recordOf({ ...current, topic, log, offset }), DEFERRED);
       return true;
     }
-    this.#withheld?.discard(name);
-    if (!this.#withheld?.takes(name, topic, position) && !this.#retain(message, name, target)) return false;
+    if (!this.#retain(message, name, target)) return false;
     if (message.value?.length) this.#shares.arrived(name);
     return true;
   }
@@ -453,11 +451,9 @@ export class RetainedStore implements Consumer {
     const { host, options, security } = this.#environment;
     const { topic, log, logOffset: offset, headers } = message;
     const current = this.#index.get(name);
-    const denial = denyIndirect(security, undefined, [onTopic('write', options.retainedTopic)]);
-    if (denial !== null) {
-      noteRefusal(host.context, 'retained', name, denial);
-      return true;
-    }
+    // A record that has waited long may have been copied to the relocation log. Its topic still decides who may read it.
+    const sourceLog = host.topics.get(topic)?.partitions[message.partition] ?? log;
+    const sourceOffset = message.offset;
     this.#unsaved.delete(name);
     const value = message.value?.length ? message.value : null; // [MQTT-3.3.1-6]
     if (value === null) this.succession.noteDeleted(name);
@@ -482,7 +478,7 @@ export class RetainedStore implements Consumer {
       key: Buffer.from(name),
       value,
       valueFrom: message,
-      headers: [...headers, textHeader(HEADER.source, this.#sourceText(log, offset))],
+      headers: [...headers, textHeader(HEADER.source, this.#sourceText(sourceLog, sourceOffset))],
     };
     const app = appOfTopic(this.#environment.metadata.documents, host.topics.get(topic)?.name ?? '');
     // A recovery finds a record on disk again, so its copy and its entry can share the writes of later ones.
@@ -501,8 +497,8 @@ export class RetainedStore implements Consumer {
         topic,
         log,
         offset,
-        sourceLog: log,
-        sourceOffset: offset,
+        sourceLog,
+        sourceOffset,
         ...(user !== undefined && { user }),
         ...(app && { bytes: contentBytes(copy) }),
       } satisfies RetainedRecord);

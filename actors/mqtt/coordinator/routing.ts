@@ -129,7 +129,9 @@ export class Routing {
   #passToStore(store: RetainedStore, { topic, value }: StoredMessage, add: Add): void {
     const { totals } = this.#environment;
     const prefix = this.#prefix;
-    if (prefix === undefined ? topic === this.#sources.retainedTopic : this.#retain) store.enqueue(prefix ?? 0, add);
+    const isForStore = prefix === undefined ? topic === this.#sources.retainedTopic : this.#retain;
+    const queue = isForStore ? store.queueFor(this.#name?.text, topic) : undefined;
+    if (queue !== undefined) add(queue, { tag: prefix ?? 0 });
     if (this.#name !== null) {
       totals.received++;
       totals.receivedBytes += PUBLISH_BYTES + this.#name.text.length + (value?.length ?? 0);

@@ -78,8 +78,6 @@ export interface EnqueueOptions {
 export interface QueueTraits {
   /** `unackedMax` may be exceeded while queue memory has room. */
   readonly unackedUpToMemory?: boolean;
-  /** This many messages stay leased for long, and do not count against the limits of the window. */
-  readonly withheld?: number;
   /** The single active consumer is the one with the highest priority. It takes over once the active one has no leases. */
   readonly ranksConsumers?: boolean;
   /** The delivery of the messages below this position has begun and must be completed, so they do not expire. */

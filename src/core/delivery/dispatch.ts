@@ -398,8 +398,7 @@ export class Dispatch {
     const queue = this.#queue;
     const { window, settings } = queue;
     const sizeMax = settings.ordered === 'all' ? Math.min(takesRuns ? RUN_MAX : 1, queue.windowMax) : queue.windowMax;
-    const size = window.size - (queue.traits.withheld ?? 0);
-    const isClosed = size >= sizeMax || size >= this.#affordable;
+    const isClosed = window.size >= sizeMax || window.size >= this.#affordable;
     return isClosed ? window.firstReady()?.entry : queue.next;
   }
 

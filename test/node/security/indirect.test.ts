@@ -460,3 +460,48 @@ test.serial("the latest retained values wait for the mapping's user, also across
   await send('d=2');
   await expectRetained('lamps/a=2', 'lamps/c=1', 'lamps/d=2', 'other=passes');
 });
+
+const retain = (topic: string, keys: readonly string[], value: string) =>
+  client.producer().sendBatch(keys.map((key) => ({ topic, key, value, headers: { 'mqtt.retain': '1' } })));
+const retained = (filter: string) => client.call({ call: 'mqttRetained', filter, after: '', limit: 1 });
+
+test.serial('any number of retained values wait for a banned user, and hold up no other topic', async (t) => {
+  const owner = await user('meters', 'all topic', 'all mqtt meters/#');
+  await owner.http('POST /topics', { name: 'meters', settings: { mqttPrefix: 'meters' } });
+  const device = await admin.mqtt();
+  const keys = Array.from({ length: 5_000 }, (_, index) => `${index}`.padEnd(400, '.'));
+  await access.ban({ type: 'user', name: 'meters' });
+  await retain('meters', ['first', 'gone', ...keys], 'old');
+  await retain('meters', ['first'], 'new');
+  await retain('meters', ['gone'], '');
+  await retain('meters', ['last'], 'new');
+  await device.publish('beside', 'passes', { retain: true });
+  await device.subscribe('beside');
+  t.deepEqual(await device.take(), ['beside=passes']);
+  t.like(await retained('meters/#'), { total: 0 });
+  await access.unban({ type: 'user', name: 'meters' });
+  await until(async () => (await retained('meters/last')).total === 1);
+  t.like(await retained('meters/#'), { total: keys.length + 2 });
+  t.like(await retained('meters/first'), { items: [{ payload: 'new' }] });
+});
+
+test.serial('a refused retained name lets the others of its topic pass, and ends with the mapping', async (t) => {
+  const owner = await user('doors', 'all topic', 'all mqtt doors/#');
+  await owner.http('POST /topics', { name: 'doors', settings: { mqttPrefix: 'doors' } });
+  const denial = { ...rule('doors', 'write mqtt doors/vault'), effect: 'deny' } as const;
+  await access.addRules([denial]);
+  await retain('doors', ['vault', 'front'], 'open');
+  t.like(await retained('doors/#'), { total: 1, items: [{ name: 'doors/front' }] });
+  await admin.http('PATCH /topics/doors', { settings: { mqttPrefix: '' } });
+  await access.removeRules([denial]);
+  t.like(await retained('doors/vault'), { total: 0 });
+});
+
+test.serial('retained values wait while the retained topic is read-only', async (t) => {
+  const device = await admin.mqtt();
+  await access.setTopicMode('mqtt.retained', 'read-only');
+  await device.publish('frozen', 'kept', { retain: true });
+  t.like(await retained('frozen'), { total: 0 });
+  await access.setTopicMode('mqtt.retained', 'read-write');
+  t.like(await retained('frozen'), { items: [{ payload: 'kept' }] });
+});
