@@ -5,7 +5,7 @@ import { liftBan } from '../../client/operations/access.ts';
 import type { Ban } from '../../model/access.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
-import { stoppedObjects } from '../delegations.ts';
+import { watchStoppedObjects } from '../delegations.ts';
 import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
 import { parseDuration } from '../parse.ts';
@@ -32,9 +32,9 @@ export function banCommand(context: CommandContext): Command {
   const add = accessAction(context, timed, (self) => {
     const ban = banOf(self);
     return async (access, limits) => {
+      const stoppedObjects = await watchStoppedObjects(access, limits);
       await access.ban(ban, limits);
-      const stopped = await stoppedObjects(access, limits);
-      return [ban, `Banned ${ban.name}.${stopped}`];
+      return [ban, `Banned ${ban.name}.${await stoppedObjects()}`];
     };
   });
   const remove: Command = operationAction(

@@ -9,7 +9,7 @@ import { decodeTextFile, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
-import { stoppedObjects } from '../delegations.ts';
+import { watchStoppedObjects } from '../delegations.ts';
 import { usage } from '../exit.ts';
 import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
@@ -123,8 +123,9 @@ function remove(context: CommandContext): Command {
     '<name>',
   );
   return operationAction(context, target, (name: string) => async (client, run) => {
+    const stoppedObjects = run.dryRun ? null : await watchStoppedObjects(client.access(), run.limits);
     const impact = await deleteUser(client, name, run);
-    const stopped = run.dryRun ? '' : await stoppedObjects(client.access(), run.limits);
+    const stopped = (await stoppedObjects?.()) ?? '';
     return { result: { name }, done: `Deleted ${name}.${stopped}`, planned: `Would delete ${name}.`, impact };
   });
 }
