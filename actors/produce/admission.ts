@@ -24,6 +24,7 @@ import type { AuditResult } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
 import type { InterceptCall } from '../plugins/contract.ts';
+import { isMqttStartDue, withMqttStarted } from '../requests/mqtt-start.ts';
 import type { PoolCalls } from '../requests/pool-calls.ts';
 import type { RequestServices } from '../requests/request-context.ts';
 import { checkRight } from '../requests/request-guard.ts';
@@ -66,10 +67,11 @@ export class Admission {
     this.#topics.byName(slot.key, false, found);
   }
 
-  /** Checks the rights, the partition indexes and the app's debt, and starts the interceptors. */
+  /** Checks the rights, the partition indexes and the app's debt, and starts the interceptors and, if necessary, MQTT. */
   screen(submission: Submission): void {
     this.#authorize(submission, submission.message.principal);
-    const intercepts = submission.message.source.kind !== 'broker' && this.#tools.services.plugins?.mayIntercept;
+    const isOwn = submission.message.source.kind === 'broker';
+    const intercepts = !isOwn && this.#tools.services.plugins?.mayIntercept;
     const overdrawn = this.#checkDebt(submission);
     for (const slot of submission.slots) {
       if (slot.fault !== null) continue;
@@ -78,7 +80,16 @@ export class Admission {
       if (slot.log === NO_LOG) slot.fault = noSuchPartition(topic, slot.partition);
       else if (overdrawn !== null) slot.fault = overdrawn;
       else if (intercepts) this.#intercept(slot, topic);
+      if (!isOwn && slot.fault === null && isMqttStartDue(this.#tools.services, topic))
+        this.#startMqtt(submission, topic);
     }
+  }
+
+  /** The batch may have retained messages, and a producer need not have looked its topic up in a way that starts MQTT. */
+  #startMqtt(submission: Submission, topic: Topic): void {
+    const { context: actor, services } = this.#tools;
+    const started = this.#awaiting<void>(submission, () => {});
+    withMqttStarted({ ...services, actor, monotonic: () => actor.monotonic() }, topic, started);
   }
 
   /** A producer without acks would not learn of a refusal, so its connection stays muted instead. */

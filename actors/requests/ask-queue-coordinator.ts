@@ -26,9 +26,11 @@ const isPublishing = (request: QueueRequest): boolean =>
   request.call === 'addJobs' ||
   (request.call === 'queueCommand' && 'origin' in Object(request.command));
 
+export type Asker = Pick<RequestContext, 'actor' | 'metadata' | 'monotonic'>;
+
 /** For administration, which one slow coordinator must not hold up. */
 export function askBriefly(
-  context: RequestContext,
+  context: Asker,
   log: PartitionId,
   ask: QueueRequest,
   then: (reply: Result<QueueReply>) => void,

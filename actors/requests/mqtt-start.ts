@@ -5,8 +5,8 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { RETAINED_SCOPE, START_MQTT } from '../mqtt/contract.ts';
-import { askBriefly } from './ask-queue-coordinator.ts';
-import type { RequestContext } from './request-context.ts';
+import { type Asker, askBriefly } from './ask-queue-coordinator.ts';
+import type { RequestServices } from './request-context.ts';
 
 /** Each shard asks once. */
 const started = new WeakSet<ShardMetadata>();
@@ -16,16 +16,16 @@ const START_MS_MAX = 15_000;
 const deadlines = new WeakMap<ShardMetadata, number>();
 const RETRY_WAIT_MS = 2_000;
 
+export function isMqttStartDue({ metadata, facts }: RequestServices, { settings, mirror }: Topic): boolean {
+  if (!settings.mqttPrefix || mirror !== undefined || started.has(metadata)) return false;
+  const hasListener = facts.listeners?.some(({ name }) => name.startsWith('mqtt')) === true;
+  return hasListener && supports(metadata.cluster, 'mqttStart');
+}
+
 /** Calls `then` also if the start fails, because the topic serves its own protocol either way. */
-export function withMqttStarted(context: RequestContext, { settings, mirror }: Topic, then: () => void): void {
-  const { metadata, facts } = context;
-  const isDue =
-    settings.mqttPrefix &&
-    mirror === undefined &&
-    !started.has(metadata) &&
-    facts.listeners?.some(({ name }) => name.startsWith('mqtt')) &&
-    supports(metadata.cluster, 'mqttStart');
-  if (!isDue) {
+export function withMqttStarted(context: RequestServices & Asker, topic: Topic, then: () => void): void {
+  const { metadata } = context;
+  if (!isMqttStartDue(context, topic)) {
     then();
     return;
   }
