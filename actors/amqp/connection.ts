@@ -14,7 +14,7 @@ import { findVhost } from '../../src/model/amqp/vhosts.ts';
 import { readInt16, readUint32 } from '../../src/model/bytes.ts';
 import type { Result } from '../../src/model/faults.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
-import { AmqpError, causeOf, type Reason, reason, reasonOf } from '../../src/protocols/amqp/errors.ts';
+import { AmqpError, causeOf, type Reason, reason, reasonOf, shortened } from '../../src/protocols/amqp/errors.ts';
 import {
   decodeMethod,
   FRAME,
@@ -51,6 +51,7 @@ const CLOSE_MS_MAX = 1_000;
 /** A check looks at all unacked deliveries, so the pause between two has a minimum. */
 const ACK_CHECK_MS = { min: 100, max: 60_000 };
 const FRAME_TYPES: readonly number[] = Object.values(FRAME);
+/** For a coordinator of an earlier release, which gives no reason. */
 const BLOCKED_REASON = 'low on memory or storage, or over the share of this user or the backlog limit of a queue';
 
 export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
@@ -253,12 +254,12 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
     return this.#phase === 'running' && this.#byId.get(channel)?.open === true;
   }
 
-  blocked(isBlocked: boolean): void {
+  blocked(isBlocked: boolean, reason = BLOCKED_REASON): void {
     if (isBlocked) this.link.context.count('amqp_connections_blocked', 1);
     if (this.traits.acceptsBlocked)
       this.output.method(
         0,
-        isBlocked ? { name: 'connection.blocked', reason: BLOCKED_REASON } : { name: 'connection.unblocked' },
+        isBlocked ? { name: 'connection.blocked', reason: shortened(reason) } : { name: 'connection.unblocked' },
       );
   }
 

@@ -231,6 +231,8 @@ export interface Answer {
   /** From a secondary, for `count`. */
   readonly messageCount?: number | undefined;
   readonly statuses?: readonly PublishStatus[];
+  /** Why some of the messages are blocked. Absent from earlier releases. */
+  readonly blockedReason?: string;
   /** For `publish`: the coordinator that should get the next messages, if it is another. */
   readonly publishAt?: 'primary' | 'nearest';
   /** For `check`, in the order of the messages. */

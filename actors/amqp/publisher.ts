@@ -33,7 +33,7 @@ export interface PendingPublish {
 }
 
 interface Owner extends Pick<LinkOwner, 'after'> {
-  blocked(isBlocked: boolean): void;
+  blocked(isBlocked: boolean, reason: string | undefined): void;
 }
 
 export const BATCH_BYTES = MIB;
@@ -171,7 +171,7 @@ export class Publisher {
       else this.bytes -= entry.bytes;
     }
     while (queued.length > kept) queued.pop();
-    if (isBlocked !== this.isBlocked) this.#owner.blocked(isBlocked);
+    if (isBlocked !== this.isBlocked) this.#owner.blocked(isBlocked, answer?.blockedReason);
     this.isBlocked = isBlocked;
     if (isBlocked) this.#owner.after(BLOCKED_RETRY_MS, this.#resume);
     else this.#resume();

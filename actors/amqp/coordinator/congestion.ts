@@ -6,17 +6,32 @@ import type { TopicSettings } from '../../../src/model/topic.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { Environment } from './environment.ts';
 
+/**
+ * What holds the messages: an ordinary queue, a stream, the queue of a delayed exchange, or one of withheld messages. A
+ * stream keeps what has been read, so only its own limits apply to its bytes.
+ */
+export type BacklogKind = 'queue' | 'stream' | 'delayed' | 'withheld';
+
+/** A congested queue, and the reason for its publishers. The reason names nothing, because they may not see the queue. */
+export type Congested = readonly [queue: string, reason: string];
+
 interface Backlog {
   /** The queue whose publishers cause it. */
   readonly name: string;
-  /** A stream keeps what has been read, so only its own limits apply to its bytes. */
-  readonly isStream: boolean;
+  readonly kind: BacklogKind;
 }
+
+const SUBJECTS: Record<BacklogKind, string> = {
+  queue: 'the backlog of a queue',
+  stream: 'a stream',
+  delayed: 'the backlog of a delayed exchange',
+  withheld: 'the backlog of messages withheld for a refused binding or mapping (see "callboard acl delegations")',
+};
 
 /** A queue whose consumers keep up is not to blame for a shortage of memory. */
 const HARMLESS_MESSAGES = 100;
 const WARN_INTERVAL_MS = 10_000;
-const NO_QUEUES: readonly string[] = [];
+const NO_QUEUES: readonly Congested[] = [];
 
 export const refusesUnconsumed = ({ keepUnconsumed, unconsumedOverflow }: TopicSettings): boolean =>
   keepUnconsumed === true && unconsumedOverflow !== 'drop-oldest';
@@ -35,31 +50,34 @@ export class Congestion {
     this.#vhost = vhost;
   }
 
-  get queues(): readonly string[] {
+  get queues(): readonly Congested[] {
     if (this.#congested.size === 0) return NO_QUEUES;
-    for (const [handle, { isStream }] of this.#congested)
-      if (this.#environment.host.queue(handle.id) !== handle || this.#causeOf(handle, isStream) === null)
-        this.#congested.delete(handle);
-    return [...this.#congested.values()].map(({ name }) => name);
+    const queues: Congested[] = [];
+    for (const [handle, { name, kind }] of this.#congested) {
+      const cause = this.#environment.host.queue(handle.id) === handle ? this.#causeOf(handle, kind) : null;
+      if (cause === null) this.#congested.delete(handle);
+      else queues.push([name, cause]);
+    }
+    return queues;
   }
 
   /** Call when a queue has received messages. */
-  grown(handle: QueueHandle, name: string, isStream = false): void {
-    const cause = this.#congested.has(handle) ? null : this.#causeOf(handle, isStream);
+  grown(handle: QueueHandle, name: string, kind: BacklogKind): void {
+    const cause = this.#congested.has(handle) ? null : this.#causeOf(handle, kind);
     if (cause === null) return;
     const { context } = this.#environment.host;
-    this.#congested.set(handle, { name, isStream });
+    this.#congested.set(handle, { name, kind });
     if (context.monotonic() < this.#warnedAt + WARN_INTERVAL_MS) return;
     this.#warnedAt = context.monotonic();
     context.log.warn({ vhost: this.#vhost, queue: name }, `blocking the publishers of an AMQP queue: ${cause}`);
   }
 
-  #causeOf(handle: QueueHandle, isStream: boolean): string | null {
+  #causeOf(handle: QueueHandle, kind: BacklogKind): string | null {
     const { host, sources } = this.#environment;
-    if (handle.ready > HARMLESS_MESSAGES && handle.isCrowding) return 'it takes too much of the queue memory';
-    const source = isStream ? undefined : sources.targetOf(this.#vhost, null);
+    if (handle.ready > HARMLESS_MESSAGES && handle.isCrowding) return `${SUBJECTS[kind]} takes too much queue memory`;
+    const source = kind === 'stream' ? undefined : sources.targetOf(this.#vhost, null);
     const settings = source && host.topics.get(source.topic)?.settings;
     const bytesMax = settings && refusesUnconsumed(settings) ? (settings.unconsumedBytesMax ?? -1) : -1;
-    return bytesMax >= 0 && handle.readyBytes > bytesMax ? 'its messages exceed unconsumedBytesMax' : null;
+    return bytesMax >= 0 && handle.readyBytes > bytesMax ? `${SUBJECTS[kind]} exceeds unconsumedBytesMax` : null;
   }
 }

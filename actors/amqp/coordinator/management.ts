@@ -278,7 +278,8 @@ function publish(session: Session, action: Action<'publish'>, respond: Respond<b
     if (!answer.ok) return respond(answer);
     const status = answer.value.error ?? answer.value.statuses?.[0];
     if (typeof status === 'object') respond(ok({ error: status }));
-    else if (status === STATUS.blocked) respond(failed('OVERLOADED', 'publishers of this exchange are blocked'));
+    else if (status === STATUS.blocked)
+      respond(failed('OVERLOADED', `publishers of this exchange are blocked: ${answer.value.blockedReason}`));
     else if (status === STATUS.nacked)
       respond(ok({ error: { replyCode: 406, replyText: 'a queue has refused the message, or it may not be stored' } }));
     else respond(ok(status === STATUS.routed));

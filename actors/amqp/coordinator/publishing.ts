@@ -28,7 +28,7 @@ import {
   STATUS,
 } from '../contract.ts';
 import type { Client } from './client.ts';
-import { delayBacklogOf } from './congestion.ts';
+import { type Congested, delayBacklogOf } from './congestion.ts';
 import { destinationsOf, timed } from './destinations.ts';
 import { denySource, publishRights } from './rights.ts';
 import { addressedTo, type Source } from './sources.ts';
@@ -45,6 +45,12 @@ function statusOf(outcome: RoutedOutcome): PublishStatus {
   }
   if (outcome.rejected) return STATUS.nacked;
   return outcome.queues || 'handle' in outcome ? STATUS.routed : STATUS.unroutable;
+}
+
+/** For an outcome that blocks. Other protocols' producers get the same fault, but that of a disk may quote a path. */
+function blockedReasonOf(outcome: RoutedOutcome): string | undefined {
+  if (!('fault' in outcome)) return undefined;
+  return outcome.fault.code === 'DISK_FULL' ? 'the disk is full' : outcome.fault.message;
 }
 
 /** Where the messages for one exchange and routing key are stored. */
@@ -64,6 +70,7 @@ interface Sorted {
   readonly targets: Target[];
   /** The indexes of the messages that go only to those of their queues that have room. */
   readonly partlyRefused: number[];
+  blockedReason: string | undefined;
 }
 
 const REJECTED = fault('QUEUE_FULL', 'a queue is at its length limit, and rejects new messages');
@@ -111,13 +118,19 @@ export class Publishing {
   /** Decides which messages are stored. An error closes its channel, so that channel's later messages are not. */
   #sort({ messages, partition = 0 }: PublishCommand): Sorted {
     const { role, principal } = this.#client;
-    const sorted: Sorted = { records: [], statuses: [], targets: [], partlyRefused: [] };
+    const sorted: Sorted = {
+      records: [],
+      statuses: [],
+      targets: [],
+      partlyRefused: [],
+      blockedReason: role.whyBlocked(principal),
+    };
     let failures: Map<ChannelId, Reason> | undefined;
-    let isBlocked = role.isBlocked(principal);
+    const { congested } = role;
     for (const message of messages)
       try {
-        isBlocked ||= role.congested.length > 0 && this.#reachesAny(message, role.congested);
-        const refusal = failures?.get(message[0]) ?? (isBlocked ? STATUS.blocked : null);
+        if (congested.length > 0) sorted.blockedReason ??= this.#whyCongested(message, congested);
+        const refusal = failures?.get(message[0]) ?? (sorted.blockedReason === undefined ? null : STATUS.blocked);
         sorted.statuses.push(refusal ?? this.#accept(message, partition, sorted));
       } catch (error) {
         failures = (failures ?? new Map()).set(message[0], reasonOf(error));
@@ -160,11 +173,20 @@ export class Publishing {
     if (records.length > 0) role.stored();
     environment.host.init.requests.activity?.published(principal.user, 'amqp', records, outcomes);
     for (const outcome of outcomes) if (outcome.rejected && !('fault' in outcome)) this.#client.refused(null, REJECTED);
-    for (let index = 0, next = 0; index < statuses.length; index++)
-      statuses[index] ??= statusOf(outcomes[next++] as RoutedOutcome);
+    for (let index = 0, next = 0; index < statuses.length; index++) {
+      if (statuses[index] !== null) continue;
+      const outcome = outcomes[next++] as RoutedOutcome;
+      statuses[index] = statusOf(outcome);
+      if (statuses[index] === STATUS.blocked) sorted.blockedReason ??= blockedReasonOf(outcome);
+    }
     for (const index of partlyRefused) if (statuses[index] === STATUS.routed) statuses[index] = STATUS.nacked;
     if (statuses.length === 1 && statuses[0] === STATUS.routed && publishAt === undefined) return ROUTED;
-    return ok({ statuses: statuses as PublishStatus[], ...(publishAt && { publishAt }) });
+    const { blockedReason } = sorted;
+    return ok({
+      statuses: statuses as PublishStatus[],
+      ...(publishAt && { publishAt }),
+      ...(blockedReason && { blockedReason }),
+    });
   }
 
   /** A refusal closes its channel, so it extends to the channel's later messages, and to all of a transaction. */
@@ -234,9 +256,13 @@ export class Publishing {
       : rest;
   }
 
-  #reachesAny({ 1: exchange, 2: routingKey, 3: headers }: Publish, names: readonly string[]): boolean {
+  #whyCongested(
+    { 1: exchange, 2: routingKey, 3: headers }: Publish,
+    congested: readonly Congested[],
+  ): string | undefined {
     const { queues, delayedIn } = destinationsOf(this.#client.vhost, exchange, routingKey, headers);
-    return names.some((name) => queues.has(name)) || delayedIn.some((name) => names.includes(delayBacklogOf(name)));
+    const delays = delayedIn.map(delayBacklogOf);
+    return congested.find(([name]) => queues.has(name) || delays.includes(name))?.[1];
   }
 
   /** As in RabbitMQ, a direct reply goes straight to its consumer, which is lost with its queue in any failure. */

@@ -6,7 +6,7 @@ import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import type { Answer, Publish } from '../contract.ts';
-import { Congestion } from './congestion.ts';
+import { type Congested, Congestion } from './congestion.ts';
 import type { Environment } from './environment.ts';
 import type { Source } from './sources.ts';
 import { NO_PRESSURE, type Pressure } from './sync.ts';
@@ -86,10 +86,12 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
   }
 
   /** The queues of all coordinators whose publishers must wait. */
-  get congested(): readonly string[] {
+  get congested(): readonly Congested[] {
     const own = this.congestion.queues;
-    const others = this.pressure.queues;
-    return others.length === 0 ? own : [...own, ...others];
+    const { queues, reasons } = this.pressure;
+    if (queues.length === 0) return own;
+    const known = new Map(reasons);
+    return [...own, ...queues.map((name) => [name, known.get(name) ?? 'the backlog of a queue is too large'] as const)];
   }
 
   protected ownRejecting(): readonly string[] {
@@ -105,11 +107,13 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
       : [...own, ...others.filter((name) => this.vhost.queues.get(name)?.handle === null)];
   }
 
-  /** Whether all messages of the user must wait. Once backlogs can spill, they need no queue memory. */
-  isBlocked(principal: Principal): boolean {
+  /** Why all messages of the user must wait, if they must. Once backlogs can spill, they need no queue memory. */
+  whyBlocked(principal: Principal): string | undefined {
     const { host, metadata } = this.environment;
-    if (this.full && !supports(metadata.cluster, 'spilling')) return true;
-    return this.pressure.users.includes(principal.user) || host.checkShare(principal, 'deliveryMemory') !== null;
+    if (this.full && !supports(metadata.cluster, 'spilling')) return 'queue memory is full';
+    const isOverShare =
+      this.pressure.users.includes(principal.user) || host.checkShare(principal, 'deliveryMemory') !== null;
+    return isOverShare ? "this user's share of queue memory is used up" : undefined;
   }
 
   /** Whether messages can be stored in all topics of the virtual host. */
@@ -149,13 +153,13 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
 
   protected get ownPressure(): Pressure {
     const { host } = this.environment;
-    const { queues } = this.congestion;
+    const reasons = this.congestion.queues;
     const rejecting = this.ownRejecting();
-    if (!host.budget.full && this.vhost.declarers.size + queues.length + rejecting.length === 0) return NO_PRESSURE;
+    if (!host.budget.full && this.vhost.declarers.size + reasons.length + rejecting.length === 0) return NO_PRESSURE;
     const users = [...this.vhost.declarers].flatMap(([user, { principal }]) =>
       host.checkShare(principal, 'deliveryMemory') === null ? [] : user,
     );
-    return { full: host.budget.full, users, queues, rejecting };
+    return { full: host.budget.full, users, queues: reasons.map(([name]) => name), reasons, rejecting };
   }
 
   /**

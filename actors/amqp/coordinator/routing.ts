@@ -11,7 +11,7 @@ import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
-import { delayBacklogOf } from './congestion.ts';
+import { type BacklogKind, delayBacklogOf } from './congestion.ts';
 import { enqueueOptionsOf } from './destinations.ts';
 import { Primary } from './primary.ts';
 import { denySource, type Link, linkOf } from './rights.ts';
@@ -103,7 +103,7 @@ export class Routing implements Destinations {
   finish(): void {
     if (this.#grown.size === 0) return;
     for (const { handle, definition, isStream, consumers } of this.#grown) {
-      this.#role.congestion.grown(handle, definition.name, isStream);
+      this.#role.congestion.grown(handle, definition.name, isStream ? 'stream' : 'queue');
       if (isStream) for (const consumer of consumers) consumer.wake();
     }
     this.#grown.clear();
@@ -125,7 +125,7 @@ export class Routing implements Destinations {
     if (!isLocal(queue)) {
       if (this.#elsewhere !== 'rejected') this.#elsewhere = role.routedElsewhere(queue, message);
     } else if (via.length > 0)
-      this.#addWaiting(role.withheld.queueFor(['queue', name, via], queue.handle.runAs), name, queue.isStream);
+      this.#addWaiting(role.withheld.queueFor(['queue', name, via], queue.handle.runAs), name, 'withheld');
     else if (this.#keeper !== undefined && this.#mustWait(this.#keeper, queue)) this.#keep(this.#keeper, name);
     else if (this.#add(queue.handle, enqueueOptionsOf(queue, message, this.#tag, role.environment.host.context))) {
       queue.traffic.published++;
@@ -145,7 +145,7 @@ export class Routing implements Destinations {
       via.length === 0
         ? held.queueFor(['delay', exchange, runAs?.user ?? ''], runAs)
         : withheld.queueFor(['exchange', exchange, via], runAs);
-    this.#addWaiting(handle, delayBacklogOf(exchange));
+    this.#addWaiting(handle, delayBacklogOf(exchange), via.length === 0 ? 'delayed' : 'withheld');
     return true;
   }
 
@@ -172,12 +172,12 @@ export class Routing implements Destinations {
   #keep(keeper: AmqpQueue, target: string): void {
     const { name } = keeper.definition;
     const runAs = this.#role.vhost.deadLetterUserOf(keeper);
-    this.#addWaiting((this.#primary as Primary).held.queueFor(['dead', name, target], runAs), name);
+    this.#addWaiting((this.#primary as Primary).held.queueFor(['dead', name, target], runAs), name, 'queue');
   }
 
   /** @param backlog the queue whose publishers are blocked if too many messages wait. */
-  #addWaiting(handle: QueueHandle, backlog: string, isStream = false): void {
+  #addWaiting(handle: QueueHandle, backlog: string, kind: BacklogKind): void {
     this.#add(handle, { tag: this.#tag, ttlMs: Number.POSITIVE_INFINITY });
-    this.#role.congestion.grown(handle, backlog, isStream);
+    this.#role.congestion.grown(handle, backlog, kind);
   }
 }

@@ -22,6 +22,7 @@ import {
   queueCoordinatorAddress,
 } from '../../queue-coordinator/contract.ts';
 import { AMQP_EXTENSION } from '../contract.ts';
+import type { Congested } from './congestion.ts';
 import type { Cut, RecordPosition } from './cut.ts';
 import type { Environment } from './environment.ts';
 import type { MappedSelection } from './peer-selections.ts';
@@ -41,6 +42,8 @@ export interface Pressure {
   readonly full: boolean;
   readonly users: readonly string[];
   readonly queues: readonly string[];
+  /** The reasons for `queues`. Absent from earlier releases, which also leave them out when they pass a pressure on. */
+  readonly reasons?: readonly Congested[];
   /** Queues of secondaries that are at the limit of a `reject-publish` policy. Their new messages are refused. */
   readonly rejecting?: readonly string[];
 }
@@ -153,13 +156,14 @@ export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
 
 export const merged = (all: readonly Pressure[]): Pressure =>
-  all.reduce((sum, { full, users, queues = [], rejecting = [] }) => {
+  all.reduce((sum, { full, users, queues = [], reasons = [], rejecting = [] }) => {
     if (!full && users.length + queues.length + rejecting.length === 0) return sum;
     const union = (a: readonly string[], b: readonly string[]): string[] => [...new Set([...a, ...b])];
     return {
       full: sum.full || full,
       users: union(sum.users, users),
       queues: union(sum.queues, queues),
+      reasons: [...new Map([...(sum.reasons ?? []), ...reasons])],
       rejecting: union(sum.rejecting ?? [], rejecting),
     };
   }, NO_PRESSURE);

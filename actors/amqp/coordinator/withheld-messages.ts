@@ -243,7 +243,7 @@ export class WithheldMessages {
     if (queue === undefined || queue.handle.refuses(message.value?.length ?? 0)) return false;
     queue.handle.enqueue(message, enqueueOptionsOf(queue, message, tag, environment.host.context));
     queue.traffic.published++;
-    congestion.grown(queue.handle, route[1], queue.isStream);
+    congestion.grown(queue.handle, route[1], queue.isStream ? 'stream' : 'queue');
     for (const consumer of queue.isStream ? queue.consumers : []) consumer.wake();
     return true;
   }

@@ -24,9 +24,14 @@ export interface Reason {
 
 export const NO_ROUTE: Reason = { replyCode: 312, replyText: 'NO_ROUTE' };
 
+/** Cuts a text to the size of a short string. */
+export function shortened(text: string): string {
+  const bytes = Buffer.from(text);
+  return bytes.length > 255 ? `${bytes.subarray(0, 249)}...` : bytes.toString();
+}
+
 export function reason(name: keyof typeof CODES, detail: string): Reason {
-  const text = Buffer.from(`${name} - ${detail}`);
-  return { replyCode: CODES[name], replyText: text.length > 255 ? `${text.subarray(0, 249)}...` : text.toString() };
+  return { replyCode: CODES[name], replyText: shortened(`${name} - ${detail}`) };
 }
 
 /** A reason in the form in which refusals are listed. */

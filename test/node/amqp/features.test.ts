@@ -224,12 +224,13 @@ test('only the publishers of a queue are blocked while it holds too much, and th
   ];
   const queue = await newQueue(channel);
   const events: string[] = [];
-  connection.on('blocked', () => events.push('blocked')).on('unblocked', () => events.push('unblocked'));
+  connection.on('blocked', (reason) => events.push(reason)).on('unblocked', () => events.push('unblocked'));
   let sent = 0;
   await until('the publisher is blocked', () => {
     channel.sendToQueue(queue, Buffer.alloc(sent < 4 ? 600_000 : 1), { messageId: `${sent++}` });
     return events.length > 0;
   });
+  t.is(events[0], 'the backlog of a queue exceeds unconsumedBytesMax');
   await send(reader, await newQueue(reader), 'other');
   const messages = await (await subscribe(reader, queue, NO_ACK)).take(sent);
   await channel.waitForConfirms();

@@ -29,7 +29,11 @@ test('publishers are blocked while a queue of their user exceeds its share', asy
     await owner.consume(queue, () => {});
     const publishers = await Promise.all(Array.from({ length: 8 }, () => login('greedy')));
     const blocked = new Set<object>();
-    for (const { connection } of publishers) connection.on('blocked', () => blocked.add(connection));
+    for (const { connection } of publishers)
+      connection.on('blocked', (reason) => {
+        t.is(reason, "this user's share of queue memory is used up");
+        blocked.add(connection);
+      });
     await until('all publishers are blocked', () => {
       for (const { connection, channel } of publishers)
         for (let left = blocked.has(connection) ? 0 : 200; left > 0; left--)

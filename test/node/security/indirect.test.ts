@@ -1,4 +1,5 @@
 /** What happens to the work that the broker does for a user when rights change. model/ checks that nothing leaks. */
+import type { EventEmitter } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -263,6 +264,38 @@ test.serial('declaring a binding again takes it over from a user who has lost th
   t.notRegex(JSON.stringify(await admin.http('GET /amqp/bindings')), /next/);
 });
 
+for (const type of ['classic', 'stream'])
+  test.serial(`too many messages withheld from a ${type} queue block its publishers, who learn why`, async (t) => {
+    const name = `hidden-${type}`;
+    const binder = await (await user(name, 'all queue', 'all exchange')).channel();
+    await binder.assertQueue(name, { arguments: { 'x-queue-type': type } });
+    await binder.bindQueue(name, 'amq.direct', type);
+    const { settings } = (await client.admin().describeTopic('amqp')).topic;
+    t.like(settings, { keepUnconsumed: true, unconsumedOverflow: 'refuse', unconsumedBytesMax: 16 * 2 ** 30 });
+    const limit = (unconsumedBytesMax: unknown) =>
+      admin.http('PATCH /topics/amqp', { settings: { unconsumedBytesMax } });
+    await limit(2 ** 20);
+    t.teardown(() => limit(settings.unconsumedBytesMax));
+    await access.ban({ type: 'user', name });
+    const channel = await (await user(`sender-${type}`, 'write exchange amq.direct')).channel();
+    let [reason, sent] = ['', 0];
+    (channel.connection as unknown as EventEmitter).on('blocked', (text: string) => {
+      reason = text;
+    });
+    await until(() => {
+      channel.publish('amq.direct', type, Buffer.alloc(sent++ < 2 ? 600_000 : 1));
+      return reason;
+    });
+    t.regex(reason, /withheld for a refused binding or mapping.* exceeds unconsumedBytesMax/);
+    t.notRegex(reason, /hidden/);
+    await limit(settings.unconsumedBytesMax);
+    await access.unban({ type: 'user', name });
+    await channel.waitForConfirms();
+    const root = await admin.channel();
+    await until(async () => (await root.checkQueue(name)).messageCount === sent);
+    await root.deleteQueue(name);
+  });
+
 test.serial('AMQP objects work while one of their declarers has the rights', async (t) => {
   const root = await admin.channel();
   for (const name of ['first', 'second', 'visitor']) {
@@ -280,6 +313,7 @@ test.serial('AMQP objects work while one of their declarers has the rights', asy
   root.publish('entry', '', Buffer.from('text'));
   await until(async () => (await root.checkQueue('final')).messageCount === 1);
   t.regex(await cli('ban', 'add', 'second', '--type', 'user'), /have stopped:.*exchange +entry .*acl assign/s);
+  t.is((await cli('ban', 'add', 'stranger', '--type', 'user')).trim(), 'Banned stranger.');
 });
 
 test.serial("a native queue's dead letters move while one of its workers has the rights", async (t) => {
@@ -291,7 +325,9 @@ test.serial("a native queue's dead letters move while one of its workers has the
   await access.deleteUser('early');
   await admin.http.send('shifts', ['job']);
   await until(() => holds('shifts.dlq', 'job'));
-  t.regex(await cli('user', 'delete', 'late'), /have stopped:.*group +shifts .*acl assign/s);
+  const output = await cli('user', 'delete', 'late');
+  t.regex(output, /have stopped:.*group +shifts .*acl assign/s);
+  t.notRegex(output, /entry/);
 });
 
 test.serial('a literal name that ends in * is listed and removed as such', async (t) => {
@@ -445,7 +481,7 @@ test.serial("the latest retained values wait for the mapping's user, also across
   };
   const owner = await broker.user('owner', 'all topic', 'all mqtt lamps/#');
   await owner.http('POST /topics', { name: 'lamps', settings: { mqttPrefix: 'lamps' } });
-  await expectRetained();
+  // No MQTT client has connected yet.
   await send('a=old', 'b=old');
   await expectRetained('lamps/a=old', 'lamps/b=old');
   await broker.access.removeRules([right]);
