@@ -86,15 +86,16 @@ export class WithheldRetained {
 
   /** Calls back, in order, once the allowed records are in the store's queue, or after a short time. May call back at once. */
   whenMoved(then: () => void): void {
-    const { version } = this.#environment.security;
-    if (this.#checkedVersion !== version) for (const holding of this.#holdings.values()) this.#check(holding);
-    this.#checkedVersion = version;
-    if (this.#waiting.push(then) === 1) this.#poll(QUERY_MS_MAX);
+    const { host, security } = this.#environment;
+    if (this.#checkedVersion !== security.version) for (const holding of this.#holdings.values()) this.#check(holding);
+    this.#checkedVersion = security.version;
+    if (this.#waiting.push(then) === 1) this.#poll(host.context.monotonic() + QUERY_MS_MAX);
   }
 
-  #poll(leftMs: number): void {
-    if (leftMs > 0 && [...this.#holdings.values()].some(({ isBusy }) => isBusy))
-      this.#environment.host.after(POLL_MS, () => this.#poll(leftMs - POLL_MS));
+  #poll(deadline: number): void {
+    const { host } = this.#environment;
+    if (host.context.monotonic() < deadline && [...this.#holdings.values()].some(({ isBusy }) => isBusy))
+      host.after(POLL_MS, () => this.#poll(deadline));
     else for (const then of this.#waiting.splice(0)) then();
   }
 
