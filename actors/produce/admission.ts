@@ -18,13 +18,14 @@ import { isBrokerProducer } from '../../src/model/broker-producer.ts';
 import { copyBytes } from '../../src/model/copy.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { type Principal, withoutExpiry } from '../../src/model/principal.ts';
 import type { AuditResult } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
 import type { InterceptCall } from '../plugins/contract.ts';
-import { isMqttStartDue, withMqttStarted } from '../requests/mqtt-start.ts';
+import { awaitsMqttStart, withMqttStarted } from '../requests/mqtt-start.ts';
 import type { PoolCalls } from '../requests/pool-calls.ts';
 import type { RequestServices } from '../requests/request-context.ts';
 import { checkRight } from '../requests/request-guard.ts';
@@ -35,6 +36,7 @@ export interface AdmissionTools {
   readonly context: Context<never>;
   readonly services: RequestServices;
   readonly metadata: ShardMetadata;
+  readonly mqtt: MqttOptions | undefined;
   readonly poolCalls: PoolCalls;
   /** Called when a submission has nothing left to wait for. */
   resume(submission: Submission): void;
@@ -80,14 +82,14 @@ export class Admission {
       if (slot.log === NO_LOG) slot.fault = noSuchPartition(topic, slot.partition);
       else if (overdrawn !== null) slot.fault = overdrawn;
       else if (intercepts) this.#intercept(slot, topic);
-      if (!isOwn && slot.fault === null && isMqttStartDue(this.#tools.services, topic))
-        this.#startMqtt(submission, topic);
+      if (topic.settings.mqttPrefix && !isOwn && slot.fault === null) this.#startMqtt(submission, topic);
     }
   }
 
   /** The batch may have retained messages, and a producer need not have looked its topic up in a way that starts MQTT. */
   #startMqtt(submission: Submission, topic: Topic): void {
-    const { context: actor, services } = this.#tools;
+    const { context: actor, services, mqtt } = this.#tools;
+    if (mqtt === undefined || !awaitsMqttStart(services, topic, mqtt.retainedTopic, actor.now())) return;
     const started = this.#awaiting<void>(submission, () => {});
     withMqttStarted({ ...services, actor, monotonic: () => actor.monotonic() }, topic, started);
   }

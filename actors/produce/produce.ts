@@ -23,6 +23,7 @@ import { stampTime } from '../../src/model/batch-policy.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import type { TopicKey } from '../../src/requests/request.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
@@ -40,6 +41,7 @@ import { NO_LOG, type Slot, Submission } from './submission.ts';
 
 export interface ProduceInit {
   readonly requests: RequestServices;
+  readonly mqtt?: MqttOptions;
 }
 
 type Inbox =
@@ -71,7 +73,7 @@ class ProduceStage implements Actor<Inbox> {
   /** The charges of the requests with many batches. */
   readonly #charges = new Set<RequestMemory>();
 
-  constructor(context: Context<Inbox>, { requests: services }: ProduceInit) {
+  constructor(context: Context<Inbox>, { requests: services, mqtt }: ProduceInit) {
     this.#context = context;
     this.#services = services;
     this.#metadata = services.metadata;
@@ -79,6 +81,7 @@ class ProduceStage implements Actor<Inbox> {
       context: context as Context<never>,
       services,
       metadata: this.#metadata,
+      mqtt,
       poolCalls: new PoolCalls(context),
       resume: ({ message }) => this.#resume(message.source),
     });

@@ -16,16 +16,24 @@ const START_MS_MAX = 15_000;
 const deadlines = new WeakMap<ShardMetadata, number>();
 const RETRY_WAIT_MS = 2_000;
 
-export function isMqttStartDue({ metadata, facts }: RequestServices, { settings, mirror }: Topic): boolean {
+function isDue({ metadata, facts }: RequestServices, { settings, mirror }: Topic): boolean {
   if (!settings.mqttPrefix || mirror !== undefined || started.has(metadata)) return false;
   const hasListener = facts.listeners?.some(({ name }) => name.startsWith('mqtt')) === true;
   return hasListener && supports(metadata.cluster, 'mqttStart');
 }
 
+/**
+ * Whether a batch must wait for the start. Producers do not depend on the coordinators once MQTT has started, as it has if
+ * its retained topic is older than a start can take.
+ */
+export function awaitsMqttStart(services: RequestServices, topic: Topic, retainedTopic: string, now: number): boolean {
+  return isDue(services, topic) && now - (services.metadata.topic(retainedTopic)?.createdAt ?? now) < START_MS_MAX;
+}
+
 /** Calls `then` also if the start fails, because the topic serves its own protocol either way. */
 export function withMqttStarted(context: RequestServices & Asker, topic: Topic, then: () => void): void {
   const { metadata } = context;
-  if (!isMqttStartDue(context, topic)) {
+  if (!isDue(context, topic)) {
     then();
     return;
   }
