@@ -253,8 +253,9 @@ test('the dry run of an account says what relies on it', async (t) => {
   await run('queue create left --topic left', 'leaver');
   await predicts(t, 'acl remove leaver all * --type group', /rights of leaver.*: group left\.$/);
   await isRefusedAlike(t, 'acl remove leaver all * --type group');
-  t.regex((await run('user delete leaver --dry-run')).text, /loses 1 ACL rule\..*: group left\./s);
-  t.regex((await run('user delete leaver')).text, /have stopped:.*group +left.*loses 1 ACL rule\./s);
+  await access.addRules([rule('leaver', 'all group')]);
+  t.regex((await run('user delete leaver --dry-run')).text, /loses 2 ACL rules\..*: group left\./s);
+  t.regex((await run('user delete leaver')).text, /have stopped:.*group +left.*loses 2 ACL rules\./s);
   await isRefusedAlike(t, 'user delete leaver');
   await access.ban({ type: 'user', name: 'pest' });
   await predicts(t, 'ban remove pest --type user', 'No messages are dropped or repeated.');
