@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: ${{ inputs.stage == 'slow' && 180 || 45 }}
     container:
       # .ci/run installs packages of Debian 12. The tests that kill nodes need an init process to reap their children.
-      image: node:24-bookworm
+      image: node:26-bookworm
       # test:hosts creates namespaces and loop devices.
       options: --init --privileged --volume /dev:/dev
     env:

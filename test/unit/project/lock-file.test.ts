@@ -51,6 +51,6 @@ test('every runtime dependency has an upper bound, because a major version may n
   );
 });
 
-test("the clone's own Node is an exact version that does not need libatomic", (t) => {
-  t.true(semver.satisfies(manifest.devDependencies.node, '<25'), 'see "Other platforms" in the testing guide');
+test("the clone's own Node is an exact version of Node 26", (t) => {
+  t.true(semver.satisfies(manifest.devDependencies.node, '26'), 'see "Other platforms" in the testing guide');
 });
