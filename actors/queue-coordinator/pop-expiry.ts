@@ -1,11 +1,13 @@
 /**
  * Deletes the queues of RocketMQ's POP and gRPC groups once they have been unused for `groups.offsetRetentionMs`, as the
- * group coordinator does with committed offsets.
+ * group coordinator does with committed offsets. A queue stays while its partition stores messages that it has not finished.
  *
  * A scan that finds a queue unused logs the time, and the next use clears it. A group's queues in one topic are spread over
  * the coordinators and expire together, so a coordinator first asks all of them whether the group is still in use.
  */
+import type { PartitionBacklog } from '../../src/core/delivery/backlog.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import { groupBy } from '../../src/model/collections.ts';
 import { supports } from '../../src/model/features.ts';
 import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
@@ -38,6 +40,8 @@ export class PopExpiry {
   readonly #engine: StateWriter;
   /** Since the last scan. */
   #used = new WeakSet<Queue>();
+  /** The idle queues that had no stored message to deliver when their partitions were last asked. */
+  readonly #drained = new WeakSet<Queue>();
   #isScheduled = false;
 
   constructor(engine: StateWriter) {
@@ -92,7 +96,7 @@ export class PopExpiry {
     }
     this.#used = new WeakSet();
     this.#expire(
-      queues.filter((queue) => this.#hasExpired(queue)),
+      queues.filter((queue) => this.#isIdle(queue)),
       () => {
         this.#isScheduled = false;
         this.start();
@@ -114,6 +118,10 @@ export class PopExpiry {
   }
 
   #hasExpired(queue: Queue): boolean {
+    return this.#drained.has(queue) && this.#isIdle(queue);
+  }
+
+  #isIdle(queue: Queue): boolean {
     const { client, init, state } = this.#engine;
     const keptMs = init.offsetRetentionMs;
     if (queue.idleSince === undefined || client.context.time.expiryTime(keptMs) - queue.idleSince < keptMs)
@@ -123,6 +131,7 @@ export class PopExpiry {
 
   #setIdleSince(queue: Queue, at: number | undefined): void {
     if (queue.idleSince === at) return;
+    this.#drained.delete(queue);
     queue.idleSince = at;
     queue.changed = true;
     queue.wake();
@@ -131,13 +140,32 @@ export class PopExpiry {
   #expire(queues: Queue[], then: () => void): void {
     const engine = this.#engine;
     if (queues.length === 0) return void then();
-    this.#findUnused(queues.splice(0, QUEUES_PER_ROUND), (unused) =>
-      engine.client.after(unused.length > 0 ? CONFIRM_MS : 0, () =>
-        this.#findUnused(unused, (confirmed) => {
-          for (const queue of confirmed) engine.delete(queue);
-          this.#expire(queues, then);
-        }),
+    this.#findDrained(queues.splice(0, QUEUES_PER_ROUND), (drained) =>
+      this.#findUnused(drained, (unused) =>
+        engine.client.after(unused.length > 0 ? CONFIRM_MS : 0, () =>
+          this.#findUnused(unused, (confirmed) => {
+            for (const queue of confirmed) engine.delete(queue);
+            this.#expire(queues, then);
+          }),
+        ),
       ),
+    );
+  }
+
+  /** A partition that does not answer may store messages. */
+  #findDrained(queues: readonly Queue[], then: (drained: Queue[]) => void): void {
+    const { client } = this.#engine;
+    gatherEach<[PartitionId, Queue[]], Queue[]>(
+      [...groupBy(queues, ({ window }) => (window.backlog as PartitionBacklog).log)],
+      ([log, readers], done) =>
+        client.partition<'described'>(log, { type: 'describe' }, (stored) => {
+          for (const queue of readers)
+            if (stored.type === 'described' && Math.max(stored.begin, queue.report(stored.end, []).start) >= stored.end)
+              this.#drained.add(queue);
+            else this.#drained.delete(queue);
+          done(readers.filter((queue) => this.#drained.has(queue)));
+        }),
+      (drained) => then(drained.flat()),
     );
   }
 

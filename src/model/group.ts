@@ -89,6 +89,8 @@ export interface Synced {
 }
 
 export interface KafkaCommit extends InGeneration {
+  /** Other commits without a member are refused while the group has RocketMQ consumers. */
+  readonly isRocketmq?: true;
   readonly offsets: readonly {
     readonly topic: TopicId;
     readonly partition: PartitionIndex;

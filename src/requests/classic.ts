@@ -65,8 +65,6 @@ export interface LeaveGroupReply {
 /** Unlike the native `commit`, this may move an offset backwards, as a consumer does after a seek. */
 export interface CommitOffsetsRequest extends KafkaCommit {
   readonly call: 'commitOffsets';
-  /** Other commits without a member are refused while the group has RocketMQ consumers. */
-  readonly isRocketmq?: true;
   /** Set by a mirror, to its id. */
   readonly mirror?: string;
 }

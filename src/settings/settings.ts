@@ -196,7 +196,7 @@ export const rules = {
     GROUP_BOUNDS.heartbeatMs.most,
   ),
   'groups.offsetRetentionMs': setting(
-    'How long committed offsets are kept once their group is empty or no longer subscribes to the topic. A group of the JavaScript client keeps them while it has unread messages.',
+    'How long committed offsets are kept once their group is empty or no longer subscribes to the topic. A group of the JavaScript client or of RocketMQ keeps them while it has unread messages.',
     time(1_000, Number.MAX_SAFE_INTEGER),
     604_800_000,
   ),

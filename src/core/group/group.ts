@@ -122,6 +122,7 @@ export class Group {
   #topics = NO_TOPICS;
   #assignmentBytes = 0;
   #nativeTopics: Map<TopicId, number> | null = null;
+  #isRocketmq = false;
 
   constructor(name: string) {
     this.name = name;
@@ -179,6 +180,11 @@ export class Group {
    */
   get nativeTopics(): ReadonlyMap<TopicId, number> | null {
     return this.#nativeTopics;
+  }
+
+  /** A RocketMQ client has committed an offset, and no Kafka or JavaScript client has joined the group since. */
+  get isRocketmq(): boolean {
+    return this.#isRocketmq;
   }
 
   /** Subscribed topic names, including topics that do not exist. */
@@ -255,6 +261,7 @@ export class Group {
         this.#step(record);
         break;
       case 'offsets':
+        if (record.isRocketmq) this.#isRocketmq = true;
         for (const entry of record.offsets) {
           this.#commit(entry);
           if (record.overtakes !== undefined) this.pending.overtake(entry, record.overtakes);
@@ -295,6 +302,7 @@ export class Group {
         this.#kind = record.kind;
         this.#forgotten = record.forgotten ?? NONE_FORGOTTEN;
         if (record.nativeTopics !== undefined) this.#nativeTopics = new Map(record.nativeTopics);
+        this.#isRocketmq = record.isRocketmq === true;
         break;
       case 'deleted':
         assert(this.#membership.members.size === 0, `group ${this.name} is deleted with members`);
@@ -323,7 +331,8 @@ export class Group {
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
     const forgotten = this.#forgotten.length > 0 && { forgotten: this.#forgotten };
     const native = this.#nativeTopics !== null && { nativeTopics: [...this.#nativeTopics] };
-    yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind, ...forgotten, ...native };
+    const optional = { ...forgotten, ...native, ...(this.#isRocketmq && { isRocketmq: true as const }) };
+    yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind, ...optional };
   }
 
   *#memberSnapshot(member: Member): Generator<GroupRecord> {
@@ -343,6 +352,7 @@ export class Group {
     );
     this.#kind = 'classic';
     this.#nativeTopics = null;
+    this.#isRocketmq = false;
     this.#generation = new Generation(record);
     this.#epoch = Math.max(this.#epoch, record.generation);
     this.#emptiedAt = null;
@@ -358,6 +368,7 @@ export class Group {
     this.#kind = 'consumer';
     this.#generation = null;
     this.#emptiedAt = null;
+    this.#isRocketmq = false;
     if (isNative(subscription)) this.#nativeTopics ??= new Map();
     else if (this.#membership.members.size === 0) this.#nativeTopics = null;
     const before = this.#membership.members.get(replaces ?? id);

@@ -86,6 +86,8 @@ export type GroupRecord = { readonly group: string } & (
        * backwards, so it overtakes only lower ones. Earlier releases ignore this.
        */
       readonly overtakes?: 'all' | 'lower';
+      /** See `Group.isRocketmq`. Earlier releases ignore it. */
+      readonly isRocketmq?: true;
     }
   /** Offsets that take effect if the producer's transaction commits, unless a later write overtakes them. */
   | {
@@ -139,8 +141,9 @@ export type GroupRecord = { readonly group: string } & (
       readonly stale: boolean;
       readonly kind: GroupKind;
       readonly forgotten?: readonly TopicId[];
-      /** See `Group.nativeTopics`. Earlier releases ignore it. */
+      /** See `Group.nativeTopics` and `Group.isRocketmq`. Earlier releases ignore both. */
       readonly nativeTopics?: readonly (readonly [id: TopicId, partitions: number])[];
+      readonly isRocketmq?: true;
     }
 );
 /**

@@ -1,4 +1,4 @@
-/** The queues of a POP group expire like committed offsets, but never while the group has a consumer. */
+/** A RocketMQ group's offsets and POP queues expire, but never while it has a consumer or unread messages. */
 import { mock } from 'node:test';
 import anyTest from 'ava';
 import { ClusterState } from '../../../src/model/metadata/cluster.ts';
@@ -7,6 +7,7 @@ import { advance, call, cluster, createTopic, RemotingClient } from '../../suppo
 
 const test = anyTest.serial;
 const RETENTION_MS = 10_000;
+const UPDATE_OFFSET = 15;
 
 call({
   call: 'alterSettings',
@@ -17,7 +18,7 @@ advance(1_000);
 
 const queuesOf = (name: string): number => call({ call: 'listQueues', name }).queues.length;
 
-/** A topic with four partitions, from which a group of the same name has popped a message. */
+/** A topic with four partitions, from which a group of the same name has popped a message and then finished it. */
 function popped(name: string): RemotingClient {
   createTopic(name);
   call({ call: 'alterTopic', name, partitions: 4, settings: {} });
@@ -25,14 +26,14 @@ function popped(name: string): RemotingClient {
   const client = new RemotingClient(name);
   client.send(name, 'first')();
   bodiesOf(client.pop(name)());
+  client.request(UPDATE_OFFSET, { consumerGroup: name, topic: name, queueId: 0, commitOffset: 1 })();
   return client;
 }
 
-function replaceCoordinators(): void {
+function replaceCoordinators(kind = 'queue-coordinator/'): void {
   for (const { router } of cluster.nodes.flatMap(({ shards }) => shards))
     for (const cell of [...router.cells.values()])
-      if (cell.context !== null && cell.name.startsWith('queue-coordinator/'))
-        cell.crashed(new Error('injected crash'), 'injected');
+      if (cell.context !== null && cell.name.startsWith(kind)) cell.crashed(new Error('injected crash'), 'injected');
 }
 
 test('an abandoned group expires although its coordinators keep failing, and those with consumers do not', (t) => {
@@ -66,4 +67,25 @@ test('the retention starts only once no node runs an earlier release', (t) => {
   t.is(queuesOf('upgraded'), 4);
   advance(RETENTION_MS);
   t.is(queuesOf('upgraded'), 0);
+});
+
+test('an idle group keeps its offsets and all its queues for as long as it has unread messages that are stored', (t) => {
+  for (const name of ['behind', 'finished']) {
+    const client = popped(name);
+    client.request(UPDATE_OFFSET, { consumerGroup: `${name}-pull`, topic: name, queueId: 0, commitOffset: 1 })();
+    if (name === 'behind') client.send(name, 'unread')();
+    client.connection.close();
+  }
+  const positionsOf = (name: string): number[] => [
+    call({ call: 'committed', group: `${name}-pull` }).parts.length,
+    queuesOf(name),
+  ];
+  advance();
+  replaceCoordinators('coordinator/');
+  advance(3 * RETENTION_MS);
+  t.deepEqual(positionsOf('behind'), [1, 4]);
+  t.deepEqual(positionsOf('finished'), [0, 0]);
+  call({ call: 'alterTopic', name: 'behind', settings: { retentionMs: 1 } });
+  advance(4 * RETENTION_MS);
+  t.deepEqual(positionsOf('behind'), [0, 0]);
 });

@@ -1,7 +1,8 @@
 /**
  * Expires committed offsets (KIP-211), and deletes groups that have neither members nor offsets. Retention counts from
  * the commit or from when the group was found empty, whichever is later. In a group with members, only offsets of
- * unsubscribed topics expire. A group of the JavaScript client keeps its offsets while it has unread messages that are stored.
+ * unsubscribed topics expire. A group of the JavaScript client or of RocketMQ keeps its offsets while it has unread
+ * messages that are stored.
  */
 
 import type { Component } from '../../../model/components.ts';
@@ -46,7 +47,7 @@ export function* expire(
       )
         old.push(key);
   // Each is asked about, so that the caller learns of all partitions at once.
-  if (group.nativeTopics !== null && old.filter(mayHaveUnread).length > 0) return null;
+  if ((group.nativeTopics !== null || group.isRocketmq) && old.filter(mayHaveUnread).length > 0) return null;
   for (let from = 0; from < old.length; from += PARTITIONS_PER_RECORD_MAX)
     yield {
       group: group.name,

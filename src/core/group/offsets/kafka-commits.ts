@@ -56,7 +56,9 @@ function decideOffsets(groups: Groups, topics: Topics, request: KafkaCommit, at:
     entries.push(entryOf(topic, partition, part, at));
     return { topic, partition };
   });
-  return ok({ record: offsetsRecord(request.group, entries, group?.pending.overtaking('all')), parts });
+  const record = offsetsRecord(request.group, entries, group?.pending.overtaking('all'));
+  const marksGroup = request.isRocketmq && !group?.isRocketmq && record?.type === 'offsets';
+  return ok({ record: marksGroup ? { ...record, isRocketmq: true } : record, parts });
 }
 
 /**
