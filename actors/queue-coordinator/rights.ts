@@ -10,7 +10,7 @@ import { CLUSTER, type Principal, type Right } from '../../src/model/access.ts';
 import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX } from '../../src/model/named-queue.ts';
+import { ROCKETMQ_RETRY_PREFIX } from '../../src/model/named-queue.ts';
 import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import type { QueueCoordinatorRequest } from './contract.ts';
@@ -91,13 +91,12 @@ function neededBy({ state, security }: Queues, request: SingleQueueRequest): Rig
   const isPop = request.call === 'acquire' && request.declare?.principal !== undefined;
   return [
     { action, type: 'group', name: ref.name },
-    ...namesOf(topics).map((name) => onTopic('read', name, isPop && isRocketmqGroupTopic(name))),
+    ...namesOf(topics).map((name) => onTopic('read', name, isPop && isRetryTopic(name))),
   ];
 }
 
-/** RocketMQ clients may read these with the right on the topic's group, which their connection checks. */
-const isRocketmqGroupTopic = (name: string): boolean =>
-  name.startsWith(ROCKETMQ_RETRY_PREFIX) || name.startsWith(ROCKETMQ_DEAD_LETTER_PREFIX);
+/** RocketMQ clients may read such a topic with the right on its group, which their connection checks. */
+const isRetryTopic = (name: string): boolean => name.startsWith(ROCKETMQ_RETRY_PREFIX);
 
 export function checkBoundTopics(
   { security, state }: Queues,

@@ -1,6 +1,6 @@
 /** The broker as one logged-in user may use it. */
 
-import { delegationOf, denyIndirect, onGroupTopic, onTopic } from '../../src/core/access/indirect.ts';
+import { delegationOf, denyIndirect, onGroupTopic } from '../../src/core/access/indirect.ts';
 import {
   type Action,
   CLUSTER,
@@ -16,7 +16,7 @@ import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
-import { groupOfDeadLetterTopic, groupOfRetryTopic, TEMPLATE_TOPIC } from '../../src/protocols/rocketmq/names.ts';
+import { groupOfRetryTopic, TEMPLATE_TOPIC } from '../../src/protocols/rocketmq/names.ts';
 import type { ControlRequest, CreateTopicRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { Denials } from '../batcher/contract.ts';
@@ -100,18 +100,7 @@ export class Caller {
   }
 
   require(action: Action, type: ResourceType, name: string): void {
-    this.requireAll(this.rightsFor(action, type, name));
-  }
-
-  /** A dead-letter topic can be described and read with a rule of its own, or else with `read` on its group. */
-  rightsFor(action: Action, type: ResourceType, name: string): Right[] {
-    const rights = rightsOf(action, type, name);
-    const group =
-      type === 'topic' && (action === 'read' || action === 'describe') ? groupOfDeadLetterTopic(name) : null;
-    if (group === null) return rights;
-    const asMember: Right[] = [{ action: 'read', type: 'group', name: group }, onTopic(action, name, true)];
-    const allows = (some: Right[]): boolean => denyIndirect(this.session.security, this.principal, some) === null;
-    return !allows(rights) && allows(asMember) ? asMember : rights;
+    this.requireAll(rightsOf(action, type, name));
   }
 
   requireCluster(action: Action): void {
@@ -223,6 +212,6 @@ export class Caller {
   }
 
   #denial(action: Action, type: ResourceType, name: string): Fault | null {
-    return denyIndirect(this.session.security, this.principal, this.rightsFor(action, type, name));
+    return denyIndirect(this.session.security, this.principal, rightsOf(action, type, name));
   }
 }

@@ -32,7 +32,7 @@ import {
 } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord, type RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
-import type { Caller } from '../caller.ts';
+import { type Caller, rightsOf } from '../caller.ts';
 import { PERM, requireConsumable, topicConfig } from '../configs.ts';
 import { allSettled } from '../outcomes.ts';
 import { receiptOf, settle } from '../popping.ts';
@@ -115,7 +115,7 @@ const sendMessage: Method<'SendMessage'> = function* ({ messages: given = [] }, 
     );
     return { entries: [{ status: OK, messageId: first.properties.get('UNIQ_KEY'), transactionId }] };
   }
-  const rights = caller.rightsFor('write', 'topic', topic.name);
+  const rights = rightsOf('write', 'topic', topic.name);
   const entries = (yield* session.holding(bytes - sentBytes, caller.publish(records, rights))).map((outcome, index) => {
     const message = messages[index] as RocketMessage;
     const result =

@@ -11,7 +11,7 @@ import { type Envelope, FLAG } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupOfRetryTopic, storedSpelling, TEMPLATE_TOPIC } from '../../../src/protocols/rocketmq/names.ts';
 import { type PlainSend, readPlainSend, SendResults } from '../../../src/protocols/rocketmq/plain-send.ts';
 import { bornHostHeader } from '../../../src/protocols/rocketmq/records.ts';
-import { Caller } from '../caller.ts';
+import { Caller, rightsOf } from '../caller.ts';
 import { PERM, topicConfig } from '../configs.ts';
 import type { Publish, Session } from '../session.ts';
 import type { Peer } from './peer.ts';
@@ -87,7 +87,7 @@ export class PlainSends {
       messages: [],
       bytes: 0,
       published: (outcomes) => this.#answer(run, outcomes),
-      denials: () => caller.denials(run.messages, caller.rightsFor('write', 'topic', topic.name)),
+      denials: () => caller.denials(run.messages, rightsOf('write', 'topic', topic.name)),
     };
     return run;
   }

@@ -33,7 +33,7 @@ import {
   toRecord,
 } from '../../../src/protocols/rocketmq/records.ts';
 import type { Task } from '../../messaging/task.ts';
-import { type Caller, DEFAULT_QUEUES } from '../caller.ts';
+import { type Caller, DEFAULT_QUEUES, rightsOf } from '../caller.ts';
 import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';
 import { askRegistry, checkClientId } from '../memberships.ts';
 import { attempt } from '../outcomes.ts';
@@ -154,7 +154,7 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
     caller.requireTopic('write', topic);
     requireWritePerm(caller, topic);
   }
-  const results = (yield* caller.publish(records, caller.rightsFor('write', 'topic', topic.name))).map((outcome) =>
+  const results = (yield* caller.publish(records, rightsOf('write', 'topic', topic.name))).map((outcome) =>
     sendResultOf(topic, message, outcome),
   );
   const { offset: queueOffset = 0, recallHandle } = results[0] ?? {};
@@ -325,7 +325,7 @@ export function* sendBack({ fields, caller, peer }: Exchange): Task<Outgoing> {
   const retriesMax = asked < 0 ? groupConfig(caller, group).retryMaxTimes : asked;
   caller.require('read', 'group', group);
   const { topic, record } = yield* peer.reader.readPhysical(caller, physical);
-  const sourceRights = caller.rightsFor('read', 'topic', topic.name);
+  const sourceRights = rightsOf('read', 'topic', topic.name);
   const message = fromTopic(topic.name, record);
   const { properties } = message;
   noteOrigin(peer, group, topic.name, physical, properties);

@@ -106,6 +106,15 @@ test.serial('an app sees only its own topics, virtual host and description', asy
   t.is((await shop.mqtt({ clientId: 'shop2.till' })).connack.reasonCode, 0x87);
 });
 
+test.serial('an app reads the dead letters of its own RocketMQ groups, and no others', async (t) => {
+  const [own, other] = await Promise.all([shop.rocketmq(), shop2.rocketmq()]);
+  await admin.client.admin().createTopic('.DLQ.shop.billing', { partitions: 1 });
+  await admin.client.producer().send({ topic: '.DLQ.shop.billing', value: 'letter' });
+  t.is((await own.pull('%DLQ%shop%billing', 0, { consumerGroup: 'shop%repair' })).code, 0);
+  t.is((await other.pull('%DLQ%shop%billing', 0, { consumerGroup: 'shop2%repair' })).code, 16);
+  await admin.client.admin().deleteTopic('.DLQ.shop.billing');
+});
+
 test.serial('a grant opens a topic and the schemas that it needs, until it is revoked', async (t) => {
   const record = (name: string, type: string) =>
     JSON.stringify({ type: 'record', name, fields: [{ name: 'a', type }] });

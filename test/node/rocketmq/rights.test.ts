@@ -118,7 +118,7 @@ test.serial('creating topics, half messages and retry topics need their own righ
   await checkRights(t, 'retry', 'read group g', async (user) => (await as(user).send('%RETRY%g', 'x')).code === 16);
 });
 
-test.serial('the right to read a group lets a user read its dead letters, and nothing more', async (t) => {
+test.serial("reading a group's dead letters takes a right on their topic, and not one on the group", async (t) => {
   const topic = '%DLQ%dead';
   await as(await userWith('all topic')).send(topic, 'letter');
   const codesOf = async (user: string): Promise<number[]> => [
@@ -134,12 +134,8 @@ test.serial('the right to read a group lets a user read its dead letters, and no
     await broker.access.addRules([rule(user, `read group ${user}`)]);
     return user;
   }
-  const member = await readerWith('read group dead');
-  t.deepEqual(await codesOf(member), [0, 0, 0, 0, 16, 16]);
+  t.deepEqual(await codesOf(await readerWith('read group dead')), [16, 16, 16, 16, 16, 16]);
   t.deepEqual(await codesOf(await readerWith('read topic .DLQ.dead')), [0, 0, 0, 0, 16, 16]);
-  t.deepEqual(await codesOf(await readerWith('describe group dead')), [16, 16, 16, 16, 16, 16]);
-  await broker.access.addRules([{ ...rule(member, 'all topic .DLQ.dead'), effect: 'deny' }]);
-  t.deepEqual(await codesOf(member), [16, 16, 16, 16, 16, 16]);
 });
 
 test.serial('lists omit what the user may not describe', async (t) => {
