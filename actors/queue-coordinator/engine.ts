@@ -25,6 +25,8 @@ import { isPopQueue } from '../../src/model/named-queue.ts';
 import type { MessageState, QueueRef, QueueSettings, QueueTotals } from '../../src/model/queue.ts';
 import { mergeQueueSettings, overriddenSettings } from '../../src/model/queue-settings.ts';
 import { RecentLosses } from '../../src/model/recent-losses.ts';
+import { Unreadable } from '../../src/model/values/cursor.ts';
+import { mayHaveFields } from '../../src/model/values/read-value.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
@@ -375,18 +377,28 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (settings.filter === '') return undefined;
     if (!this.#filters.has(settings)) {
       const compiled = compileFilter(settings.filter);
-      if (compiled.ok) this.#filters.set(settings, this.#withLayouts(compiled.value));
+      if (compiled.ok) this.#filters.set(settings, this.#withLayouts(compiled.value, settings));
     }
     return this.#filters.get(settings);
   }
 
-  #withLayouts(filter: Filter): QueueFilter {
+  #withLayouts(filter: Filter, { deadLetterTopic }: QueueSettings): QueueFilter {
     if (!filter.readsValue) return (message) => filter(message);
     this.#layouts ??= new SchemaLayouts(this.client.metadata, layoutPorts(this.client.context));
     const layouts = this.#layouts;
+    let problem = '';
+    const noteProblem = (reason: string): void => {
+      problem = reason;
+    };
+    const decide = (message: StoredMessage): boolean | Unreadable => {
+      problem = '';
+      const matches = filter(message, layouts.of, noteProblem);
+      if (matches || problem === '' || deadLetterTopic === '') return matches;
+      return mayHaveFields(message.value as Uint8Array, problem) && new Unreadable(problem);
+    };
     const evaluate: QueueFilter = (message, queue) => {
       const missing = layouts.missingFor(message.value);
-      if (missing === null) return filter(message, layouts.of);
+      if (missing === null) return decide(message);
       layouts.load(missing, () => this.state.has(queue) && queue.wake(), queue);
       return 'loading';
     };

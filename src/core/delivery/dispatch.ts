@@ -1,4 +1,5 @@
 /** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
+
 import { assert } from '../../model/assert.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { DEFAULT_JOB_NAME, JOB } from '../../model/job.ts';
@@ -6,6 +7,7 @@ import { MIB } from '../../model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../model/message.ts';
 import { headerBytes } from '../../model/properties.ts';
 import type { Delivery } from '../../model/queue.ts';
+import type { Unreadable } from '../../model/values/cursor.ts';
 import { LANE_POSITIONS } from './backlog.ts';
 import type { Consumer } from './consumer.ts';
 import { laneOfShelf } from './deferred.ts';
@@ -20,7 +22,8 @@ import { hasOutlived, holdsAny, holdsSuspect, isStrict, isSuspect, noteSuspect }
 import { NOT_BEGUN, type Slot } from './window.ts';
 
 export interface QueueFilter {
-  (message: StoredMessage, queue: Queue): boolean | 'loading';
+  /** `Unreadable` is for a value whose fields might match, if the queue has a dead-letter topic for it. */
+  (message: StoredMessage, queue: Queue): boolean | 'loading' | Unreadable;
   readonly readsValue?: true;
 }
 
@@ -336,6 +339,7 @@ export class Dispatch {
       if (passes === false) window.finish(slot);
       else if (slot.state !== 'ready' && !this.#continuesRun(slot)) continue;
       else if (queue.deadlineOf(expiresAt, message) < now && queue.mayExpire(entry)) queue.discard(slot, 'expired');
+      else if (typeof passes === 'object') queue.reject(slot, `the filter cannot read the value: ${passes.message}`);
       else if (names !== undefined && !names.has(nameOf(slot, message))) {
         this.#pass(slot);
         this.#steps += BLOCKING_STEPS;

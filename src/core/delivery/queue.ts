@@ -914,6 +914,12 @@ export class Queue {
     this.count(total);
   }
 
+  /** Dead-letters a message that no consumer has got. */
+  reject(slot: Slot, error: string): void {
+    this.window.setError(slot, error, slot.history);
+    this.discard(slot, 'rejected');
+  }
+
   /** Dead-letters a message if the queue is set up for that, and otherwise drops it. */
   discard(slot: Slot, reason: DeadLetterReason): void {
     const expired = reason === 'expired';

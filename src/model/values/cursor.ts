@@ -41,6 +41,7 @@ export class Unreadable {
 }
 
 export const VALUE_DEPTH_MAX = 100;
+export const TOO_DEEP = `more than ${VALUE_DEPTH_MAX} levels of nesting`;
 /** Some values take no bytes, so the size alone does not limit their number. */
 const ITEMS_PER_BYTE_MAX = 4;
 const EMPTY_ITEMS_MAX = 256;
@@ -89,7 +90,7 @@ export class Cursor {
 
   /** Called for each item of the value. */
   count(depth: number): void {
-    if (depth > VALUE_DEPTH_MAX) this.fail(`more than ${VALUE_DEPTH_MAX} levels of nesting`);
+    if (depth > VALUE_DEPTH_MAX) this.fail(TOO_DEEP);
     if (--this.#itemsLeft < 0) this.fail('too many items');
   }
 

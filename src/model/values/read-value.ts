@@ -1,13 +1,19 @@
 /** Reads a message's value, which is JSON or starts with the id of a registered schema. */
 import { MIB } from '../limits.ts';
 import { readAvro } from './avro-value.ts';
-import { Cursor, type Decoded, type Selection, Unreadable } from './cursor.ts';
+import { Cursor, type Decoded, type Selection, TOO_DEEP, Unreadable } from './cursor.ts';
 import { readJson } from './json-value.ts';
 import { FRAME_BYTES, type Layout, type LayoutOf, schemaIdOf } from './layout.ts';
 import { readProtobuf } from './protobuf-value.ts';
 
 /** Bounds the time for which one value occupies a shard. */
 export const READABLE_BYTES_MAX = 4 * MIB;
+
+/** Tells an unreadable value that has a schema, or is JSON beyond a limit, from one without fields, such as plain text. */
+export function mayHaveFields(value: Uint8Array, problem: string): boolean {
+  if (schemaIdOf(value) !== null || problem.startsWith(TOO_DEEP)) return true;
+  return value.length > READABLE_BYTES_MAX && /^\s*[{[]/.test(String.fromCharCode(...value.subarray(0, 64)));
+}
 
 /** @param plain the layout of a value without a schema id. Such a value is JSON by default. */
 export function readValue(

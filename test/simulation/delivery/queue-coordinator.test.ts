@@ -6,6 +6,7 @@ import { queueCoordinatorAddress } from '../../../actors/queue-coordinator/contr
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
 import { coordinatorOfScope, type QueueSettings, RELOCATION_LOG } from '../../../src/model/queue.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
@@ -347,4 +348,19 @@ test('invalid requests name the field', (t) => {
     t.throws(() => node.declare('partition', topic, settings), {
       message: new RegExp(`^INVALID_SETTING.*${Object.keys(settings)}`),
     });
+});
+
+test('a value whose fields the filter cannot read becomes a dead letter, unless it has none', (t) => {
+  const node = new QueueNode();
+  const topic = node.createTopic('orders', { batchBytesMax: 6 * MIB });
+  const filter = '$.n = 1';
+  const queue = node.declare('partition', topic, { filter, deadLetterTopic: 'dead' });
+  const other = node.declare('partition', topic, { filter }, 'other');
+  const large = `{"n":1,"text":"${'x'.repeat(4 * MIB)}"}`;
+  const deep = `{"n":1,"list":${'['.repeat(200)}${']'.repeat(200)}}`;
+  for (const value of [large, deep, '\0\0\0\0\x07a', '[INFO] text', '{"n":2}', '{"n":1}']) node.publish(topic, [value]);
+  for (const one of [queue, other]) t.deepEqual(valuesOf(node.drain(one)), ['{"n":1}']);
+  const errors = node.read('dead').map(({ headers }) => headerText(headers, DEAD_LETTER.error));
+  t.is(errors.length, 3);
+  t.regex(errors.join(), /the limit is 4194304,.*levels of nesting.*schema 7 is not in the registry/);
 });
