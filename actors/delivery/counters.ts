@@ -46,7 +46,7 @@ export const queueCounters = [
   {
     name: 'unfinished_messages_discarded',
     kind: 'counter',
-    help: 'Unfinished messages that retention, or the time to live or length limit of a native queue, has discarded.',
+    help: 'Unfinished messages that were lost to retention, a damaged index, or the limits of a native queue or an MQTT session.',
   },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {

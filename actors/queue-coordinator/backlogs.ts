@@ -6,7 +6,7 @@
 
 import type { Block } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
-import { Page } from '../../src/core/delivery/index/page.ts';
+import { Page, type Piece } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import {
   type BacklogQuery,
@@ -23,6 +23,7 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import { tagQos } from '../../src/protocols/mqtt/delivery-tag.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
 import type { Queues } from './roles.ts';
@@ -51,6 +52,27 @@ export function holderOf({ client }: Queues, queue: Queue, topic = ''): Holder {
 /** How many messages of a span a queue has not finished. */
 export const unfinishedIn = (engine: Queues, queue: Queue, span: OffsetSpan): number =>
   new BacklogCount(engine, { topics: [], spans: [span], isWhole: false }, new Set()).count(queue);
+
+const isAboveQos0 = ({ tag }: IndexEntry): boolean => tagQos(tag) > 0;
+
+/** For the entries of an MQTT session. A spilled page is not read, so all its messages count. */
+export function countAboveQos0(entries: IndexEntry | Piece): number {
+  if (entries instanceof Page) return entries.length;
+  return 'length' in entries ? entries.entries().filter(isAboveQos0).length : Number(isAboveQos0(entries));
+}
+
+/** How many QoS 1 and 2 messages of a span the MQTT sessions have not finished. */
+export function unfinishedInSessions(engine: Queues, span: OffsetSpan): number {
+  const counter = new BacklogCount(engine, { topics: [], spans: [span], isWhole: false }, new Set(), isAboveQos0);
+  let count = 0;
+  for (const queue of engine.state.visible()) {
+    if (queue.extension !== MQTT_EXTENSION) continue;
+    const usage = { lowest: span.before, bytes: 0 };
+    queue.window.measure(span, usage);
+    if (usage.lowest < span.before) count += counter.count(queue);
+  }
+  return count;
+}
 
 /** Waits until the records that were committed before the query are routed to their queues. */
 export function queueBacklogs(
@@ -81,6 +103,7 @@ class BacklogCount {
   readonly #engine: Queues;
   readonly #query: BacklogQuery;
   readonly #followers: ReadonlySet<number | string>;
+  readonly #includes: ((entry: IndexEntry) => boolean) | undefined;
   readonly #spans: ReadonlyMap<PartitionId, OffsetSpan>;
   readonly #names: ReadonlyMap<TopicId, string>;
   readonly #lowest = new Map<PartitionId, number>();
@@ -90,7 +113,13 @@ class BacklogCount {
   #decoded = 0;
   #isEstimate = false;
 
-  constructor(engine: Queues, query: BacklogQuery, followers: ReadonlySet<number | string>) {
+  constructor(
+    engine: Queues,
+    query: BacklogQuery,
+    followers: ReadonlySet<number | string>,
+    includes?: (entry: IndexEntry) => boolean,
+  ) {
+    this.#includes = includes;
     this.#engine = engine;
     this.#query = query;
     this.#followers = followers;
@@ -227,7 +256,9 @@ class BacklogCount {
     if (offset < (this.#lowest.get(log) ?? Number.POSITIVE_INFINITY)) this.#lowest.set(log, offset);
   }
 
-  #ofEntry({ log, logOffset }: IndexEntry): number {
+  #ofEntry(entry: IndexEntry): number {
+    if (this.#includes?.(entry) === false) return 0;
+    const { log, logOffset } = entry;
     const span = this.#spans.get(log);
     if (span === undefined || logOffset < span.begin || logOffset >= span.before) return 0;
     this.#need(log, logOffset);

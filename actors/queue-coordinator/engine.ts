@@ -5,7 +5,7 @@ import type { CounterName } from '../../runtime/ports.ts';
 import type { Consumer } from '../../src/core/delivery/consumer.ts';
 import type { DispatchSource, QueueFilter } from '../../src/core/delivery/dispatch.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
-import type { Page } from '../../src/core/delivery/index/page.ts';
+import type { Page, Piece } from '../../src/core/delivery/index/page.ts';
 import { isMoveRecord, type MoveRecord } from '../../src/core/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../../src/core/delivery/queue.ts';
 import { type QueueRecord, QueueState } from '../../src/core/delivery/queue-state.ts';
@@ -33,6 +33,7 @@ import { RecordReader } from '../delivery/record-reader.ts';
 import { StoredFeatures } from '../delivery/stored-features.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
+import { MQTT_EXTENSION } from '../mqtt/contract.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
 import { DEFERRED } from '../state/proposals.ts';
@@ -41,6 +42,7 @@ import { DeadLetterTurns } from './backlog/dead-letter-turns.ts';
 import { PageLoader } from './backlog/page-loader.ts';
 import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
+import { countAboveQos0 } from './backlogs.ts';
 import { Checkpoints } from './checkpoints.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterConditions, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
@@ -145,6 +147,8 @@ const COUNTERS: Readonly<Record<keyof QueueTotals, CounterName>> = {
  */
 export class Engine implements QueueEnvironment, DispatchSource {
   readonly losses = new WeakMap<Queue, RecentLosses>();
+  /** Those of all MQTT sessions, which are too many for a series each. */
+  readonly sessionLosses = new RecentLosses();
   readonly client: BrokerClient;
   readonly features: StoredFeatures;
   readonly init: QueueCoordinatorInit;
@@ -267,12 +271,28 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (messages > 0 && !this.replaying) this.client.context.count(COUNTERS[total], messages);
   }
 
-  /** The users of MQTT, AMQP and RocketMQ expect their limits to discard messages silently. */
-  lose(queue: Queue, messages: number): void {
-    if (this.replaying || queue.extension !== undefined || isPopQueue(queue.ref, queue.settings)) return;
-    const losses = this.losses.get(queue) ?? new RecentLosses();
+  /**
+   * The users of MQTT, AMQP and RocketMQ expect a limit or an expiry that they have chosen to discard messages silently. The
+   * length limit of an MQTT session is a default, so it counts.
+   */
+  lose(queue: Queue, lost: IndexEntry | Piece, cause: 'expired' | 'overflow' | 'damage'): void {
+    const { extension, ref, settings } = queue;
+    if (extension === MQTT_EXTENSION) {
+      if (cause !== 'expired') this.loseFromSession(countAboveQos0(lost));
+    } else if (cause === 'damage' || (extension === undefined && !isPopQueue(ref, settings))) {
+      const losses = this.losses.get(queue) ?? new RecentLosses();
+      this.losses.set(queue, losses);
+      this.#addLosses(losses, 'length' in lost ? lost.length : 1);
+    }
+  }
+
+  loseFromSession(messages: number): void {
+    this.#addLosses(this.sessionLosses, messages);
+  }
+
+  #addLosses(losses: RecentLosses, messages: number): void {
+    if (this.replaying || messages === 0) return;
     losses.add(messages, this.client.context.monotonic());
-    this.losses.set(queue, losses);
     this.client.context.count('unfinished_messages_discarded', messages);
   }
 

@@ -215,7 +215,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     for (const queue of this.#parts.engine.state.visible()) {
       const { extension, ref, window } = queue;
       const lost = this.#parts.engine.losses.get(queue)?.at(this.#context.monotonic());
-      if (lost) emit('queue_recent_discards', [ref.name], lost);
+      if (lost) emit('queue_recent_discards', [extension === undefined ? ref.name : `${extension}:${ref.name}`], lost);
       if (extension === 'mqtt') {
         sessions.count++;
         const pending = queue.ready + window.counts.delayed + window.counts.parked;
@@ -225,6 +225,8 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       } else if (extension !== undefined)
         for (const sample of queueSamples(`${extension}:${ref.name}`, queue.report(0, []))) emit(...sample);
     }
+    const lostBySessions = this.#parts.engine.sessionLosses.at(this.#context.monotonic());
+    if (lostBySessions > 0) emit('queue_recent_discards', ['mqtt:sessions'], lostBySessions);
     if (sessions.count === 0) return;
     // A shared counter would fall whenever a session ends, so there are only gauges.
     emit('queue_pending_messages', ['mqtt:sessions'], sessions.pending);

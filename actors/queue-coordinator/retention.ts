@@ -20,7 +20,7 @@ import { coordinatorOfPartition, RELOCATION_LOG } from '../../src/model/queue.ts
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
-import { followsRetention, holderOf, unfinishedIn } from './backlogs.ts';
+import { followsRetention, holderOf, unfinishedIn, unfinishedInSessions } from './backlogs.ts';
 import type { RetentionAnswer, RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
 import { HeldRecords } from './held-records.ts';
@@ -169,7 +169,7 @@ export class Retention {
     const { identity, log, begin, end: before } = query;
     if (identity === null) return 0;
     const span = { topic: identity.topic, partition: identity.index, log, begin, before };
-    let lost = 0;
+    let lost = unfinishedInSessions(this.#engine, span);
     for (const queue of this.#workQueues(query)) {
       const usage: LogUsage = { lowest: before, bytes: 0 };
       queue.window.measure({ log, before }, usage);

@@ -9,7 +9,7 @@ import type { RecordReader } from '../../delivery/record-reader.ts';
 import type { StoredFeatures } from '../../delivery/stored-features.ts';
 import type { StateCodec } from '../../state/record.ts';
 
-export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change'> {
+export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change' | 'lose'> {
   readonly client: BrokerClient;
   readonly features: StoredFeatures;
   readonly reader: RecordReader;

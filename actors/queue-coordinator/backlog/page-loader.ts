@@ -220,6 +220,7 @@ export class PageLoader {
     this.#owner.change(queue, { type: 'spliced', ...index.spliceOf(page, pieces) });
     this.#owner.client.context.count('queue_pages.loaded', 1);
     queue.count('dropped', length - queue.window.length);
+    if (pieces.length === 0) this.#owner.lose(queue, page, 'damage');
     this.#owner.kept.shelve(queue);
   }
 

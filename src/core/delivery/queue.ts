@@ -50,7 +50,7 @@ export interface QueueEnvironment {
   /** Adds to the sums over all queues, for metrics. */
   count(total: keyof QueueTotals, messages: number): void;
   /** A time to live or a length limit has discarded messages without a dead letter. */
-  lose(queue: Queue, messages: number): void;
+  lose(queue: Queue, lost: IndexEntry | Piece, cause: 'expired' | 'overflow' | 'damage'): void;
   random(): number;
   /** Whether queue memory, or the share of the queue's user, is used up. */
   isFullFor(queue: Queue): boolean;
@@ -926,7 +926,7 @@ export class Queue {
     if (slot.reason === 'cancelled') this.window.finish(slot);
     else if (!this.#moves(reason)) {
       this.finish(slot, expired ? 'expired' : 'dropped');
-      if (expired || reason === 'overflow') this.#environment.lose(this, 1);
+      if (expired || reason === 'overflow') this.#environment.lose(this, slot.entry, reason);
     } else {
       if (expired) this.count('expired');
       slot.reason = reason;
@@ -1082,7 +1082,7 @@ export class Queue {
       this.#environment.change(this, { type: 'spliced', first, last, pieces: [piece.stored()], shelf });
     } else {
       this.count('dropped', piece.length);
-      this.#environment.lose(this, piece.length);
+      this.#environment.lose(this, piece, 'overflow');
     }
     this.window.skip(first, last);
     return true;

@@ -258,6 +258,30 @@ test.serial('the limits on queues, retained messages, intervals, sessions and th
   });
 });
 
+test.serial('the QoS 1 messages that a session loses to a limit raise an alert, unlike those with QoS 0', async (t) => {
+  const small = await startMqttNode({ 'mqtt.queuedMessagesMax': 3, 'mqtt.inflightMax': 1 });
+  const own = await connect({ server: small.server });
+  t.teardown(() => own.close().then(small.stop));
+  const wire = await small.connect();
+  const discards = (series: string) =>
+    until(
+      series,
+      async () => {
+        await wire.publish('unread', 'starts a segment');
+        const metrics = await (await fetch(`http://127.0.0.1:${small.admin.port}/metrics`)).text();
+        return new RegExp(`^callboard_${series}.* (\\d+)$`, 'm').exec(metrics)?.[1];
+      },
+      { timeoutMs: 15_000 },
+    );
+  // The subscriber acknowledges nothing. Its first two messages are leased, and the last three stay in its queue.
+  await small.subscriber('a', persistent('stuck'));
+  for (const qos of [1, 1, 1, 0, 0, 1, 1, 0, 1] as const) await wire.publish('a', 'x', { qos });
+  await until(async () => (await discards('queue_recent_discards')) === '2');
+  await own.admin().alterTopic('mqtt', { settings: { unconsumedBytesMax: 1, segmentMs: 1_000 } });
+  await until(async () => (await discards('topic_recent_discards')) === '4', { timeoutMs: 15_000 });
+  t.is(await discards('unfinished_messages_discarded_total'), '6');
+});
+
 test.serial('a topic named mqtt that is not marked for MQTT is not adopted', async (t) => {
   const other = await startMqttNode();
   const admin = await connect({ server: other.server });

@@ -178,6 +178,7 @@ for (const [copies, outcome] of [
     const { dropped } = node.report(queue).totals;
     t.true(copies === 1 ? dropped === 0 : dropped > 0 && dropped <= 1_000, `${dropped} dropped`);
     t.is(values.join(), numbers(dropped, 5_000).join());
+    t.is(node.metric('queue_recent_discards'), dropped);
   });
 
 for (const call of ['purgeQueue', 'deleteQueue'] as const)

@@ -209,6 +209,21 @@ export class QueueNode {
     return this.call({ call: 'describeQueue', queue }).report;
   }
 
+  /** The sum of a gauge over the node's actors. */
+  metric(metric: string): number {
+    let total = 0;
+    for (let shard = 0; shard < SHARDS; shard++) {
+      const cells = [...this.#system.shard(shard).router.cells.values()];
+      const context = cells.find((cell) => cell.context !== null)?.context as unknown as Context;
+      context.visitActors((_, actor) =>
+        actor.metrics?.((name, _labels, value) => {
+          if (name === metric) total += value;
+        }),
+      );
+    }
+    return total;
+  }
+
   #inClient(run: (context: Context) => void): void {
     const client = { node: NODE, name: 'client', incarnation: 0 };
     this.#system.shard(0).router.send(client, { type: 'run', run } as Message, client);
