@@ -1,10 +1,11 @@
 /**
- * Adding partitions moves keys, so that a key has records in two partitions. Compaction and ordered queues work within one
- * partition: a deleted key would come back, and a key's messages would overtake each other. This refuses such changes.
- * Keyed actors and mirrors add their partitions in the catalog, and do not pass here.
+ * Adding partitions moves keys, so that a key has records in two partitions. Compaction, ordered queues and keyed actors
+ * rely on one partition for each key: a deleted key would come back, and a key's messages would overtake each other. This
+ * refuses such changes. Keyed actors and mirrors add their own partitions in the catalog, and do not pass here.
  */
 
 import type { Refused } from '../../runtime/ask.ts';
+import { componentsOf } from '../../src/model/components.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
@@ -76,9 +77,10 @@ export function* checkKeyPlacement(
   const grows = count > topic.partitions.length;
   const becomesCompacted = isCompacted(after) && !isCompacted(topic.settings);
   // A plugin's store is written by partition, and not by key.
-  const isKeyed = isCompacted(after) && topic.configText?.[STORE_SOURCE] === undefined;
+  const movesKeys = grows && topic.configText?.[STORE_SOURCE] === undefined;
   return (
-    (grows && isKeyed ? yield* checkCompactedGrowth(context, topic) : null) ??
+    (movesKeys && isCompacted(after) ? yield* checkCompactedGrowth(context, topic) : null) ??
+    (movesKeys ? yield* checkKeyedActors(context, topic) : null) ??
     (grows ? yield* checkOrderedQueues(context, topic) : null) ??
     (becomesCompacted ? yield* checkCompaction(context, topic) : null)
   );
@@ -101,6 +103,20 @@ function* checkOrderedQueues(context: RequestContext, topic: Topic): Task<Fault 
     yield* hasRecords(context, topic),
     `${queue.value} is ordered, so topic ${topic.name} cannot gain partitions while it has records: later messages of a key could overtake earlier ones`,
     'Stop the producers, let the queue finish, and delete it. Then add the partitions, create the queue with "--from end", and start the producers.',
+  );
+}
+
+/** Actors without a backlog count too, for the same reason. */
+function* checkKeyedActors(context: RequestContext, topic: Topic): Task<Fault | null> {
+  const actors = componentsOf(context.metadata.documents)
+    .readersOf(topic.name)
+    .find(({ kind }) => kind === 'actors');
+  if (actors === undefined) return null;
+  const plugin = new Survey(context).mayDescribe('group', actors.group) ? `plugin ${actors.name}` : 'a plugin';
+  return refuseIf(
+    yield* hasRecords(context, topic),
+    `the keyed actors of ${plugin} read topic ${topic.name}, so it cannot gain partitions while it has records: later messages of a key could overtake earlier ones`,
+    'Stop the producers, let the actors catch up, and remove the plugin, which keeps its state. Then add the partitions, add the plugin again, and start the producers.',
   );
 }
 
