@@ -3,6 +3,7 @@ import { retryTopicOf } from './named-queue.ts';
 import { ROUTE_HEADER, UNVERIFIED_ORIGIN } from './plugins.ts';
 import { DEAD_LETTER, headerText } from './properties.ts';
 import type { RecordHeader } from './record.ts';
+import { SCHEDULED_BATCH_BYTES_MAX } from './schedule.ts';
 import { mayExpire, TOPIC_DEFAULTS, type TopicSettings } from './topic.ts';
 
 const FOREVER = { retentionMs: -1, retentionBytes: -1 } as const;
@@ -25,10 +26,15 @@ export const deadLetterRetention = (source: TopicSettings | undefined): Partial<
 
 /**
  * For the retry topic that a redrive creates from the dead-letter topic. That may keep its records for ever only because
- * nothing consumes them. A queue does consume its retry topic, so there `keepUnconsumed` is enough.
+ * nothing consumes them. A queue does consume its retry topic, so there `keepUnconsumed` is enough. The retry topic
+ * also needs room for the largest dead letter.
  */
 export const redriveRetention = (deadLetters: TopicSettings | undefined, isQueue: boolean): Partial<TopicSettings> => {
-  const settings = retryRetention(deadLetters);
+  const { batchBytesMax = 0 } = deadLetters ?? {};
+  const settings = {
+    ...retryRetention(deadLetters),
+    ...(batchBytesMax > SCHEDULED_BATCH_BYTES_MAX && { batchBytesMax }),
+  };
   if (!isQueue || settings.retentionMs !== FOREVER.retentionMs) return settings;
   return { ...settings, retentionMs: TOPIC_DEFAULTS.retentionMs, keepUnconsumed: true };
 };

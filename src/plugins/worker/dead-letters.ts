@@ -1,19 +1,13 @@
 /** Builds a plugin's dead letters, which have the headers of a queue's. */
 
+import { CallboardError } from '../../client/errors.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import {
-  deadLetterRetention,
-  keepHistory,
-  OMITTED_HEADER,
-  originHeaders,
-  withoutHistory,
-} from '../../model/derived-topics.ts';
+import { deadLetterRetention, keepHistory, originHeaders, withoutHistory } from '../../model/derived-topics.ts';
 import { hasOwnName } from '../../model/holders.ts';
-import { KIB } from '../../model/limits.ts';
+import { BATCH_BYTES_MAX, MIB } from '../../model/limits.ts';
 import { DEAD_LETTER } from '../../model/properties.ts';
 import type { DeadLetterReason } from '../../model/queue.ts';
-import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
 import type { Broker } from '../broker.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 
@@ -21,14 +15,18 @@ export type DeadLetterPlan = Pick<ConsumePlan, 'group' | 'retryTopic' | 'deadLet
 
 /** Upper bounds of what a batch and a header take beside their content. */
 const [BATCH_OVERHEAD_BYTES, HEADER_OVERHEAD_BYTES] = [128, 10];
-const KEPT_BYTES = KIB;
+/** What MQTT, AMQP and the bridges take by default, and the room that a dead letter's own headers get beyond its message. */
+const [MESSAGE_BYTES, HISTORY_BYTES] = [16 * MIB, MIB];
 
 type Header = readonly [string, string | Uint8Array | null];
 
 const bytesOf = (parts: readonly Header[1][]): number =>
   parts.reduce((sum, part) => sum + Buffer.byteLength(part ?? ''), 0);
 
-/** A sink's or actor's message that the topic cannot hold is truncated, so that it does not stop the others. Also creates the topic. */
+/**
+ * Also creates the topic, with room for the largest message of the source.
+ * @throws CallboardError BATCH_TOO_LARGE if the topic cannot hold a message of a sink or an actor, whose partition then waits.
+ */
 export async function deadLettersOf(
   broker: Broker,
   plan: DeadLetterPlan,
@@ -41,7 +39,10 @@ export async function deadLettersOf(
   const source = all[0] && (await broker.findTopic(all[0][0].topic));
   const target = await broker.ensureTopic(topic, 1, {
     cleanup: 'delete',
-    batchBytesMax: SCHEDULED_BATCH_BYTES_MAX,
+    batchBytesMax: Math.min(
+      BATCH_BYTES_MAX,
+      Math.max(MESSAGE_BYTES, source?.settings.batchBytesMax ?? 0) + HISTORY_BYTES,
+    ),
     ...deadLetterRetention(source?.settings),
   });
   if (hasOwnName(topic)) await broker.trackDeadLetters(target);
@@ -63,19 +64,9 @@ export async function deadLettersOf(
     const bytes = bytesOf([key, value, ...headers.flat()]) + HEADER_OVERHEAD_BYTES * headers.length;
     if ((plan.sink ?? plan.actors) === undefined || bytes + BATCH_OVERHEAD_BYTES <= settings.batchBytesMax)
       return { topic, key, value, headers };
-    const startOf = (part: Buffer | null) =>
-      part?.subarray(0, Math.min(KEPT_BYTES, settings.batchBytesMax >> 3)) ?? null;
-    return {
-      topic,
-      key: startOf(key),
-      value: startOf(value),
-      headers: [
-        ...added,
-        [
-          OMITTED_HEADER,
-          `the message has ${bytesOf([key, value])} bytes, of which a dead letter keeps only the start`,
-        ] as const,
-      ],
-    };
+    throw new CallboardError(
+      'BATCH_TOO_LARGE',
+      `a dead letter needs ${bytes + BATCH_OVERHEAD_BYTES} bytes, but the batchBytesMax of topic ${topic} is ${settings.batchBytesMax}; raise it with "callboard topic alter"`,
+    );
   });
 }

@@ -96,13 +96,23 @@ test('a mapped key is compared across partitions, and a target without keys gets
 
 test('a version that arrives during a redrive is written after it', (t) => race(t, startConnectors));
 
-test('a message that no dead letter can hold stops no other, and its start is never delivered', async (t) => {
+test('a large dead letter is whole, and a connector waits at one that its topic cannot hold', async (t) => {
   const { admin, send, status, redrive, deadLetters } = await startConnectors(t, {
-    c: { from: { topic: 'in' }, to: { topic: 'out' } },
+    c: { from: { topic: 'in' }, to: { topic: 'out' }, backoff: '100ms' },
   });
+  const limit = (batchBytesMax: number) => admin.alterTopic('plugin.connector-c.dlq', { settings: { batchBytesMax } });
   await admin.createTopic('in', { settings: { batchBytesMax: 12e6 } });
   for (const value of ['x'.repeat(9e6), 'small']) await send('in', [value]);
   t.like(await status('c', ({ written }) => written === 1), { deadLetters: 1 });
-  await redrive('c');
-  t.regex((await deadLetters('c', 2)).map((one) => one.header('dlq.error')).join(), /batchBytesMax.*,.*9000000 bytes/);
+  await limit(1e6);
+  await send('in', ['x'.repeat(2e6)]);
+  await status('c', (now) => /batchBytesMax of topic plugin.connector-c.dlq is 1000000/.test(JSON.stringify(now)));
+  await limit(12e6);
+  t.deepEqual(
+    (await deadLetters('c', 2)).map(({ value }) => value?.length),
+    [9e6, 2e6],
+  );
+  await admin.alterTopic('out', { settings: { batchBytesMax: 12e6 } });
+  t.is(await redrive('c'), 2);
+  await status('c', ({ written }) => written === 3);
 });

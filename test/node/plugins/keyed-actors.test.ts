@@ -62,6 +62,7 @@ test.before(async () => {
     data: join(folder, 'data'),
   });
   client = await connect({ server: node.native, user: 'admin', password: PASSWORD });
+  await client.admin().createTopic(INBOX, { partitions: 2 });
   await client.admin().addPlugin(notes());
 });
 
@@ -89,11 +90,30 @@ test('a client sends, asks and reads state, and an alarm fires', async (t) => {
 });
 
 test('a key has one actor whichever partition its messages are in, and each is intercepted once', async (t) => {
-  await client.admin().alterTopic(INBOX, { partitions: 2 });
   const producer = client.producer();
   for (const topic of ['in', INBOX])
     for (const partition of [0, 1]) await producer.send({ topic, partition, key: 'b', value: 'secret' });
   t.is(await until(() => ask('b', ''), { accept: (text) => Number(text?.length) >= 32 }), '(secret)'.repeat(4));
+});
+
+test('a topic that actors read gains partitions only after their removal, which keeps their state', async (t) => {
+  const admin = client.admin();
+  for (const topic of [INBOX, 'in'])
+    await t.throwsAsync(admin.alterTopic(topic, { partitions: 3 }), { message: /keyed actors of plugin notes read/ });
+  await admin.changePlugin('notes', 'remove');
+  await until(() => admin.alterTopic(INBOX, { partitions: 3 }), { retryErrors: true });
+  await admin.addPlugin(notes());
+  t.is(await ask('b', ''), '(secret)'.repeat(4));
+});
+
+test('a partition waits at a dead letter that its topic cannot hold', async (t) => {
+  const limit = (batchBytesMax: number) =>
+    client.admin().alterTopic('plugin.notes.dlq', { settings: { batchBytesMax } });
+  await limit(2_000);
+  await client.actors('notes').send('heavy', 'throw', { headers: { padding: 'x'.repeat(3_000) } });
+  await until(async () => (await status('notes'))?.stalled?.some((text) => text.includes('a dead letter needs')));
+  await limit(2 ** 24);
+  t.is(await ask('heavy', 'next'), 'next');
 });
 
 test('the command line and the HTTP API show a state and an alarm', async (t) => {

@@ -213,7 +213,7 @@ test.serial('a message that is too large for a dead letter is rejected, and hold
   });
   await channel.assertQueue('rejected');
   await channel.assertQueue('large', { deadLetterExchange: '', deadLetterRoutingKey: 'rejected' });
-  for (const size of [1, 9e6, 2, 120e6, 3]) channel.sendToQueue('large', Buffer.alloc(size));
+  for (const size of [1, 17e6, 2, 120e6, 3]) channel.sendToQueue('large', Buffer.alloc(size));
   const stored = await readUntil(client, 'large', ({ length }) => length === 3);
   t.deepEqual(
     stored.map(({ value }) => value?.length),
