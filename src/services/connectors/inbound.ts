@@ -67,7 +67,7 @@ export async function runSource(
     context.deadLetter({ topic, key, value, headers, timestamp }, describe(reason));
   const leaveOut = (message: ReceivedMessage, reason: unknown): Promise<void> => {
     unstored.add(message);
-    context.log.warn(`skipped a message that is too large for a dead letter: ${describe(reason)}`);
+    context.log.warn(`a message is too large for a dead letter: ${describe(reason)}`);
     return store(noticeOf(message, 'the message was too large to be kept'), reason);
   };
   const deadLetter = (message: ReceivedMessage, reason: unknown): Promise<void> =>

@@ -1,9 +1,12 @@
 /** The MQTT bridge against Mosquitto, and between two nodes. */
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
+import { pipeline } from 'node:stream';
 import test, { type ExecutionContext } from 'ava';
-import { generate } from 'mqtt-packet';
+import { generate, type IConnectPacket, parser } from 'mqtt-packet';
 import { filterMatches } from '../../../src/model/mqtt/topics.ts';
 import { Echoes } from '../../../src/services/connectors/kinds/mqtt/loops.ts';
 import { mapName } from '../../../src/services/connectors/kinds/mqtt/options.ts';
@@ -15,6 +18,7 @@ import { bothWays, exchangeWithoutLoops, type Watcher } from '../../support/conn
 import { folderFor, readUntil, startMosquitto, watch } from '../../support/connectors/peers.ts';
 import { LONG } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
+import { read } from '../../support/plugins.ts';
 import { until } from '../../support/until.ts';
 
 async function startBridged(t: ExecutionContext, connectors: Record<string, object>, given?: number) {
@@ -128,7 +132,7 @@ needs('mosquitto').serial(
     t.is(new Set(via).size, via.length, 'two sites give one address different ids');
 
     for (const size of LONG ? [9e6, 16e6, 16e6, 16e6, 200e6] : [9e6, 17e6])
-      await there.client.publishAsync('s/a/firmware', Buffer.alloc(size), { qos: 1 });
+      await there.client.publishAsync('s/a/firmware', Buffer.alloc(size), { qos: size > 16e6 ? 0 : 1 });
     await there.client.publishAsync('s/a/temp', 'last', { qos: 1 });
     t.deepEqual(await there.seen('alarms last'), ['alarms hot', 'alarms last']);
     t.like(await site.status('in', ({ written }) => written >= 2), {
@@ -262,6 +266,43 @@ needs('mosquitto', 'openssl').serial(
       ['site/secret', 'site/large', 'site/medium'],
     );
     t.regex(`${dead[0]?.header('dlq.error')}`, /Not authorized/);
+  },
+);
+
+needs('mosquitto').serial(
+  'an incoming bridge has a session without expiry, and leaves a message there that it cannot store',
+  async (t) => {
+    const mosquitto = await startMosquitto(t);
+    const there = await watch(t, mosquitto.port, 'none');
+    const expiries: unknown[] = [];
+    const proxy = createServer((socket) => {
+      const packets = parser({ protocolVersion: 5 });
+      packets.once('packet', (packet) => expiries.push((packet as IConnectPacket).properties?.sessionExpiryInterval));
+      socket.once('data', (bytes: Buffer) => packets.parse(bytes));
+      pipeline(socket, connect(mosquitto.port, '127.0.0.1'), socket, () => {});
+    }).listen(0, '127.0.0.1');
+    t.teardown(() => void proxy.close());
+    await once(proxy, 'listening');
+    const url = `mqtt://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const { admin, client, status } = await startConnectors(t, {
+      in: { from: { mqtt: { url, topics: 's/#' } }, to: { topic: 'raw' } },
+    });
+    await status('in', ({ state }) => state === 'running');
+    await until(async () => {
+      await there.client.publishAsync('s/ready', '', { qos: 1 });
+      return (await status('in')).written > 0;
+    });
+    t.deepEqual(expiries, [0xffff_ffff]);
+
+    for (const size of [9e6, 17e6]) await there.client.publishAsync('s/large', Buffer.alloc(size), { qos: 1 });
+    await status('in', (now) => JSON.stringify(now).includes('s/large is too large'));
+    await there.client.publishAsync('s/last', 'last', { qos: 1 });
+    t.is((await read(client, 'plugin.connector-in.dlq', 1))[0]?.value?.length, 9e6);
+    await admin.alterTopic('raw', { settings: { batchBytesMax: 18e6 } });
+    await admin.pauseConnector('in');
+    await admin.resumeConnector('in');
+    const stored = await readUntil(client, 'raw', (all) => all.at(-1)?.text() === 'last');
+    t.deepEqual(stored.map(({ value }) => value?.length).filter(Boolean), [17e6, 4]);
   },
 );
 

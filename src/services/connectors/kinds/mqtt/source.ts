@@ -18,13 +18,15 @@ import { type PublishDetails, PublishReader } from './publish-reader.ts';
 import { mqttSink } from './sink.ts';
 
 const DAY_MS = 86_400_000;
+/** The Session Expiry Interval of a session that does not expire (MQTT 5, section 3.1.2.11.2). */
+const NEVER = 0xffff_ffff;
 const OPTIONS = {
   ...BRIDGE_OPTIONS,
   qos: optional(integer(0, 2), 2),
-  sessionExpiryMs: optional(time(1_000, 3_650 * DAY_MS), 7 * DAY_MS),
+  sessionExpiryMs: optional(time(1_000, 3_650 * DAY_MS)),
 };
 type Options = OptionsOf<typeof OPTIONS>;
-type Receipt = Pick<IPublishPacket, 'qos' | 'messageId'>;
+type Receipt = Pick<IPublishPacket, 'qos' | 'messageId' | 'topic'>;
 
 /** By the connector's options, because connectors share their process and each gets its own echo. */
 const allEchoes = new WeakMap<Options, Echoes>();
@@ -52,7 +54,7 @@ export const mqttSource = defineSource({
       {
         own: local.own,
         clientId: options.clientId ?? `callboard-${local.own}-${context.name}`,
-        expiry: Math.ceil(options.sessionExpiryMs / 1_000),
+        expiry: options.sessionExpiryMs === undefined ? NEVER : Math.ceil(options.sessionExpiryMs / 1_000),
         prepare(opening) {
           const reader = new PublishReader(opening.version, bytesMax);
           opening.readThrough(reader);
@@ -65,7 +67,7 @@ export const mqttSource = defineSource({
     );
     try {
       await connection.lifetime.within(subscribe(connection, options, context));
-      context.connected();
+      if (!intake?.isClosed) context.connected();
       await connection.lifetime.until(context.signal);
       await intake?.finish();
     } finally {
@@ -113,6 +115,9 @@ async function subscribeTo(
 /**
  * MQTT.js acknowledges a message before it reads the next, and QoS 2 before the application sees it. Its
  * acknowledgements are therefore withheld, and sent once the messages are committed.
+ *
+ * MQTT cannot hand a message back, and acknowledges in order [MQTT-4.6.0-2]. The bridge therefore stops at a message that it
+ * cannot store. It stays connected, because each new connection would bring that message again.
  */
 function receive(
   connection: Connection,
@@ -125,14 +130,20 @@ function receive(
   const send = (client._sendPacket as NonNullable<typeof client._sendPacket>).bind(client);
   client._sendPacket = (packet, done, ...rest) =>
     packet.cmd === 'puback' || packet.cmd === 'pubrec' ? intake.whenRoom(() => done?.()) : send(packet, done, ...rest);
-  const intake = new Intake<Receipt>(context, connection.lifetime, (receipts) => {
-    for (const { qos, messageId = 0 } of receipts)
+  const intake = new Intake<Receipt>(context, connection.lifetime, (receipts, unstored) => {
+    const obstacle = unstored.find(({ qos }) => qos > 0);
+    for (const { qos, messageId = 0 } of obstacle ? receipts.slice(0, receipts.indexOf(obstacle)) : receipts)
       if (qos > 0) send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId, reasonCode: 0 });
+    if (obstacle === undefined) return;
+    intake.close();
+    context.direct.stall(
+      `a message with the name ${obstacle.topic} is too large for its topic and for a dead letter, and waits at the other broker; raise the topic's batchBytesMax, and pause and resume the connector, or take that name out of topics to skip it`,
+    );
   });
   client.handleMessage = (_packet, done) => intake.whenRoom(() => done());
   client.on('packetreceive', (packet) => {
     if (packet.cmd !== 'publish') return;
-    intake.add(convert(packet), { qos: packet.qos, messageId: packet.messageId ?? 0 });
+    intake.add(convert(packet), { qos: packet.qos, messageId: packet.messageId ?? 0, topic: packet.topic });
     // The library keeps a QoS 2 packet until its PUBREL.
     packet.payload = '';
   });
