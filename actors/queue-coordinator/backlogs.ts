@@ -6,7 +6,7 @@
 
 import type { Block } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
-import { Page, type Piece } from '../../src/core/delivery/index/page.ts';
+import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import {
   type BacklogQuery,
@@ -23,9 +23,9 @@ import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
-import { tagQos } from '../../src/protocols/mqtt/delivery-tag.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
+import { isAboveQos0 } from './qos.ts';
 import type { Queues } from './roles.ts';
 import type { Router } from './router.ts';
 
@@ -52,14 +52,6 @@ export function holderOf({ client }: Queues, queue: Queue, topic = ''): Holder {
 /** How many messages of a span a queue has not finished. */
 export const unfinishedIn = (engine: Queues, queue: Queue, span: OffsetSpan): number =>
   new BacklogCount(engine, { topics: [], spans: [span], isWhole: false }, new Set()).count(queue);
-
-const isAboveQos0 = ({ tag }: IndexEntry): boolean => tagQos(tag) > 0;
-
-/** For the entries of an MQTT session. A spilled page is not read, so all its messages count. */
-export function countAboveQos0(entries: IndexEntry | Piece): number {
-  if (entries instanceof Page) return entries.length;
-  return 'length' in entries ? entries.entries().filter(isAboveQos0).length : Number(isAboveQos0(entries));
-}
 
 /** How many QoS 1 and 2 messages of a span the MQTT sessions have not finished. */
 export function unfinishedInSessions(engine: Queues, span: OffsetSpan): number {

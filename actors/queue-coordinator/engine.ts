@@ -42,13 +42,13 @@ import { DeadLetterTurns } from './backlog/dead-letter-turns.ts';
 import { PageLoader } from './backlog/page-loader.ts';
 import { SparseReads } from './backlog/sparse-reads.ts';
 import { Spiller } from './backlog/spiller.ts';
-import { countAboveQos0 } from './backlogs.ts';
 import { Checkpoints } from './checkpoints.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterConditions, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
 import { InterceptorGuard } from './interceptor-guard.ts';
 import { KeptTopics } from './kept-topics.ts';
+import { countAboveQos0 } from './qos.ts';
 import { Selections } from './selections.ts';
 import { Keeper } from './undo/keeper.ts';
 
