@@ -301,7 +301,11 @@ const FILLERS: Record<SharedBudgetName, Record<string, Filler> | string> = {
     'limited groups': {
       refusal: /may have \d+ group-limits/,
       width: 4,
-      add: ({ client }, group) => client.call({ call: 'limitGroup', group, paused: true }),
+      async add(app, group) {
+        // The limits of a group that does not exist would make room for the next, so the app would never be refused.
+        await commit(app, group, 1, 0);
+        await app.client.call({ call: 'limitGroup', group, paused: true });
+      },
     },
   },
   mqttSessions: {
