@@ -5,8 +5,8 @@
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import type { Node } from 'typescript/unstable/ast';
-import { isCallExpression, isPropertyAccessExpression } from 'typescript/unstable/ast/is';
+import type { Node } from 'typescript/ast';
+import { isCallExpression, isPropertyAccessExpression } from 'typescript/ast/is';
 import {
   API,
   type Checker,
@@ -15,7 +15,7 @@ import {
   type Type,
   TypeFlags,
   type TypeReference,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 import type { Responses } from '../../src/services/admin/openapi.ts';
 
 type Schema = Record<string, unknown>;
@@ -163,7 +163,7 @@ function routesIn(node: Node, checker: Checker, found: Map<string, Node>): void 
 export function responseSchemas(): Responses {
   const compiler = new API({ cwd: ROOT });
   try {
-    const [project] = compiler.updateSnapshot({ openProjects: [join(ROOT, 'tsconfig.build.json')] }).getProjects();
+    const [project] = compiler.createSnapshot({ openProjects: [join(ROOT, 'tsconfig.build.json')] }).getProjects();
     if (project === undefined) throw new Error('the compiler could not open tsconfig.build.json');
     const { program, checker } = project;
     const handlers = new Map<string, Node>();

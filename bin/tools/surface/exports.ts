@@ -1,6 +1,6 @@
 /** Collects the exports of the package, and the types that they mention. It asks the compiler, because TypeDoc is much slower. */
 import { join } from 'node:path';
-import type { Node, ParameterDeclaration } from 'typescript/unstable/ast';
+import type { Node, ParameterDeclaration } from 'typescript/ast';
 import {
   API,
   type Checker,
@@ -9,7 +9,7 @@ import {
   SignatureKind,
   SymbolFlags,
   type Type,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 import manifest from '../../../package.json' with { type: 'json' };
 import { root } from '../../../test/support/source.ts';
 import { CONSTRUCTED_BY_PROGRAMS, DESCRIBED_ELSEWHERE, INTERNAL } from '../api-reference/hidden.ts';
@@ -186,7 +186,7 @@ export function exportSurface(): Surface {
   const compiler = new API({ cwd: root });
   try {
     const openProjects = [join(root, 'bin/tools/api-reference/tsconfig.json')];
-    const [project] = compiler.updateSnapshot({ openProjects }).getProjects();
+    const [project] = compiler.createSnapshot({ openProjects }).getProjects();
     if (project === undefined) throw new Error(`the compiler could not open ${openProjects}`);
     const collector = new Collector(project.checker);
     for (const [subpath, target] of Object.entries(manifest.exports)) {
