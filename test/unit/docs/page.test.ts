@@ -66,7 +66,7 @@ test('each mistake in a page is reported with its line', (t) => {
     [block('text', 'a', 'output'), /no block has run/],
     [block('js', 'a', 'continue'), /no program to continue/],
     ['<!-- stop -->', /no background block/],
-    [block('js', 'const a: number = 1;', 'fragment'), /Unexpected token/],
+    [block('js', 'const a: number = 1;', 'fragment'), /Missing initializer/],
     [block('ts', 'f({', 'file: a.ts'), /Unexpected token/],
     [block('yaml', 'native.prot: 1', 'settings'), /did you mean native.port/],
     [block('sh', 'callboard topic make a', 'not run: a reason'), /"callboard topic" has no command make/],
