@@ -51,6 +51,14 @@ test('every runtime dependency has an upper bound, because a major version may n
   );
 });
 
+for (const [name, reason] of Object.entries({
+  '@msgpack/msgpack': '3.1.5 refuses to decode the keys constructor and prototype, which stored maps may have',
+  jsonata: 'connectors adapt its syntax tree, in which 2.3.4 changes the operators ?? and ?:',
+}))
+  test(`an installation gets the tested version of ${name}`, (t) => {
+    t.true(semver.valid(manifest.dependencies[name]) !== null, reason);
+  });
+
 test("the clone's own Node is an exact version of Node 26", (t) => {
   t.true(semver.satisfies(manifest.devDependencies.node, '26'), 'see "Other platforms" in the testing guide');
 });
