@@ -56,7 +56,7 @@ for (const [name, reason] of Object.entries({
   jsonata: 'connectors adapt its syntax tree, in which 2.3.4 changes the operators ?? and ?:',
 }))
   test(`an installation gets the tested version of ${name}`, (t) => {
-    t.true(semver.valid(manifest.dependencies[name]) !== null, reason);
+    t.regex(manifest.dependencies[name], /^[\d.]+$/, reason);
   });
 
 test("the clone's own Node is an exact version of Node 26", (t) => {
