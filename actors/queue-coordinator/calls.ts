@@ -3,7 +3,7 @@
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { keyOf } from '../../src/core/delivery/queue-state.ts';
-import { makeWay } from '../../src/core/delivery/suspects.ts';
+import { makeWay, suspectsOf } from '../../src/core/delivery/suspects.ts';
 import { WORKER_CLOSED } from '../../src/model/attempt-history.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import type { BacklogQuery } from '../../src/model/dependents.ts';
@@ -44,6 +44,7 @@ import {
   REVIEW_COMMAND,
   type ReturnCommand,
   SUSPECT_COMMAND,
+  type SuspectAnswer,
   type SuspectNotice,
 } from './contract.ts';
 import type { Engine } from './engine.ts';
@@ -143,16 +144,18 @@ export class QueueCalls {
       );
   }
 
-  #makeWay({ part, ...consumer }: SuspectNotice): boolean {
-    const { state, client } = this.#engine;
+  #makeWay({ part, position, quietMs, ...consumer }: SuspectNotice): SuspectAnswer {
+    const engine = this.#engine;
+    const { state, client } = engine;
     const own = state.find(part);
-    let mustWait = false;
+    let isBusy = false;
     for (const queue of state.named(part.name)) {
-      const after = (ms: number, run: () => void): unknown =>
-        client.after(ms, () => (state.find(queue.ref) === queue ? run() : queue.pausedOwners?.clear()));
-      if (queue !== own && makeWay(queue, consumer, after)) mustWait = true;
+      const after = (ms: number, run: (now: number) => void): unknown =>
+        client.after(ms, () => (state.find(queue.ref) === queue ? run(engine.now) : queue.pausedOwners?.clear()));
+      if (queue !== own && makeWay(queue, consumer, quietMs, engine.now, after)) isBusy = true;
     }
-    return mustWait;
+    const held = own === undefined ? [] : suspectsOf(own, consumer, engine.now);
+    return { isBusy, isQuiet: held.some(({ slot }) => slot.entry.position === position) };
   }
 
   #keptParts(command: unknown): unknown {

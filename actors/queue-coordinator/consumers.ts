@@ -4,6 +4,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Consumer } from '../../src/core/delivery/consumer.ts';
 import { digestOf } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import { connectedHolders } from '../../src/core/delivery/suspects.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
 import { readNextOffset } from '../../src/model/batch.ts';
@@ -120,7 +121,10 @@ export class Consumers {
       queue.undeliver(owner);
     }
     const sender = this.#senderOf(from);
-    sender.origin ??= origin;
+    if (sender.origin === undefined && origin !== undefined) {
+      sender.origin = origin;
+      connectedHolders.add(origin);
+    }
     this.workers.asked(queue, sender, engine.now + waitMs);
     let open = true;
     let waited = waitMs === 0;
@@ -163,14 +167,14 @@ export class Consumers {
       uncommitted: request.uncommitted === true,
       takesRuns: request.takesRuns === true,
       reportsStarts: request.reportsStarts === true,
-      isBusy: request.isBusy === true,
       names: request.names && new Set(request.names.map((name) => digestOf(encoder.encode(name)))),
       denial: recheck,
       deliver: (messages, stored) => {
         const leases = leasesOf(messages);
-        const isSuspect = queue.suspects?.some(({ entry }) => entry.position === leases[0]?.first);
+        const position = leases[0]?.first ?? -1;
+        const quietMs = queue.suspects?.find(({ slot }) => slot.entry.position === position)?.quietMs;
         const content = raw ? { batches: batchesOf(stored) } : { messages };
-        close({ ...empty, leases, ...content, ...(isSuspect && { isSuspect }) });
+        close({ ...empty, leases, ...content, ...(quietMs && { suspect: { position, quietMs } }) });
       },
       drained: () => waited && close(empty),
       cancelled: close,
@@ -245,6 +249,7 @@ export class Consumers {
     if (sender === undefined || (incarnation !== 0 && incarnation !== sender.address.incarnation)) return;
     this.#senders.delete(name);
     sender.isClosed = true;
+    if (sender.origin !== undefined) connectedHolders.delete(sender.origin);
     for (const [consumer, queue] of sender.consumers) {
       queue.unsubscribe(consumer);
       this.#engine.state.charge(-bytesOf(consumer));

@@ -33,12 +33,21 @@ export const POP_USE_COMMAND = 'popUse';
 /** In place of an extension's name: the command is a `BacklogQuery`, and the result its `Backlogs`. */
 export const BACKLOGS_COMMAND = 'backlogs';
 
-/** In place of an extension's name: the command is a {@link SuspectNotice}, and the result says whether the suspect must wait. */
+/** In place of an extension's name: the command is a {@link SuspectNotice}, and the result a {@link SuspectAnswer}. */
 export const SUSPECT_COMMAND = 'suspect';
 
-/** A consumer is about to get a suspect from this part of a named queue. */
+/** A consumer is about to get a suspect from this part of a named queue, or has got it. */
 export interface SuspectNotice extends Client {
   readonly part: QueueRef;
+  readonly position: number;
+  readonly quietMs: number;
+}
+
+export interface SuspectAnswer {
+  /** The consumer holds a message of another part that rules the suspect out for now. */
+  readonly isBusy: boolean;
+  /** The suspect is still leased, and its quiet time lasts. */
+  readonly isQuiet: boolean;
 }
 
 /** In place of an extension's name: the command is a {@link ReturnCommand}, and the result is {@link Returned}. */

@@ -5,6 +5,7 @@ import { deferWaiting, releaseDue, unshelve } from '../../src/core/delivery/defe
 import { Dispatch } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { tendShelves } from '../../src/core/delivery/shelving.ts';
+import { PAUSE_MS } from '../../src/core/delivery/suspects.ts';
 import type { Slot } from '../../src/core/delivery/window.ts';
 import { APP_DOCUMENTS } from '../../src/model/app.ts';
 import type { Engine } from './engine.ts';
@@ -109,6 +110,7 @@ export class Dispatcher {
         init.queueBudget.refusal('QUEUE_FULL', 'more unacknowledged messages');
       }
       if (!state.has(queue)) return;
+      if (dispatch.busy !== null) wakeAt = Math.min(wakeAt, this.#engine.now + PAUSE_MS);
       if (dispatch.wanted !== null) unshelve(queue, dispatch.wanted.shelf, dispatch.wanted.count, this.#engine);
       passed = dispatch.passed;
     }

@@ -62,8 +62,6 @@ export interface AcquireRequest extends Call<'acquire'> {
   readonly names?: readonly string[];
   /** A lease counts as a delivery only once a settlement has brought its `stallsMax`. */
   readonly reportsStarts?: boolean;
-  /** The consumer is treated as if it were working on a suspect of this part. */
-  readonly isBusy?: boolean;
 }
 
 export interface AcquireReply {
@@ -73,8 +71,8 @@ export interface AcquireReply {
   readonly batches: readonly Uint8Array[];
   readonly leases: readonly MessageLease[];
   readonly leaseMs: number;
-  /** The message is a suspect, for which the other parts of the queue must make way. */
-  readonly isSuspect?: boolean;
+  /** Set if the message is a suspect, for which the other parts of the queue must make way. */
+  readonly suspect?: { readonly position: number; readonly quietMs: number };
   /** The wait has ended early, because a suspect waits for the consumer. The polls of the other parts should end too. */
   readonly isBusy?: boolean;
 }

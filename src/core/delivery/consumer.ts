@@ -38,8 +38,6 @@ export interface Consumer {
   readonly names?: ReadonlySet<string> | undefined;
   /** It reports when a handler begins. Until then, the end of a lease does not count as a delivery. */
   readonly reportsStarts?: boolean;
-  /** It holds a message of another part of the named queue that rules out a suspect. */
-  readonly isBusy?: boolean;
   /** Called before each round. A fault cancels the consumer. */
   denial?(): Fault | null;
   deliver(messages: Delivery[], stored: StoredMessage[]): void;

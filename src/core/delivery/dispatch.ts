@@ -18,7 +18,7 @@ import { creditOf, type Queue } from './queue.ts';
 import { withDelivery } from './rate-window.ts';
 import type { Gap, Lookup } from './record-cache.ts';
 import { subjectOf } from './shelves.ts';
-import { hasOutlived, holdsAny, holdsSuspect, isStrict, isSuspect, noteSuspect } from './suspects.ts';
+import { holdsSince, isSuspect, quietMsOf, suspectsOf } from './suspects.ts';
 import { NOT_BEGUN, type Slot } from './window.ts';
 
 export interface QueueFilter {
@@ -149,7 +149,7 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
  * - A keyed queue leases nothing while the key of a slot is unknown.
  * - A lease needs credit of its consumer, and must be within the queue's limits on concurrency and on rates. Credit in
  *   bytes need only be positive, so the last message may overdraw it.
- * - A consumer gets no suspect (suspects.ts) while it works on another, so one crash ends at most one message.
+ * - A consumer gets nothing else during the quiet time of a suspect (suspects.ts), so one crash ends at most one message.
  * - A consumer gets the record that the slot refers to, is the only holder of the lease, and gets a lease id that is
  *   higher than any earlier one of that message.
  * - No consumer is called until all leases of the round are complete, because a consumer may change the queue.
@@ -157,6 +157,8 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
 export class Dispatch {
   /** The jobs that a consumer has left, because it does not know their names. */
   passed: Set<Slot> | null = null;
+  /** The last consumer that has had to leave messages to the others because of a suspect. No event ends a quiet time. */
+  busy: Consumer | null = null;
   /** Set if the round has ended because the next messages must first return from this shelf. */
   wanted: { readonly shelf: QueueIndex; readonly count: number } | null = null;
   /** The consumer that is being served, and the first of the returning shelves that it may take from. */
@@ -176,8 +178,6 @@ export class Dispatch {
   #last: Share | null = null;
   /** For the consumer that is being served, if it takes runs: the last message of each key that it has been given. */
   #runs: Map<string, Slot> | undefined;
-  /** The last consumer that has had to leave messages to the others because of a suspect. */
-  #busy: Consumer | null = null;
   /** The work of the round so far, and the bytes that it has leased. */
   #steps = 0;
   #bytes = 0;
@@ -230,7 +230,7 @@ export class Dispatch {
       const stop = this.#takeTurns(eligible);
       if (stop === null) continue;
       const [end, consumer] = stop;
-      const isBusy = consumer === this.#busy;
+      const isBusy = consumer === this.busy;
       if (end !== 'drained' || (consumer.names === undefined && !isBusy)) return end;
       // There may be suspects for other consumers, and jobs for consumers with other names.
       eligible = eligible.filter((other) => (isBusy ? other !== consumer : !hasSameNames(consumer, other)));
@@ -279,8 +279,7 @@ export class Dispatch {
     const ordered = queue.settings.ordered !== 'none';
     if (queue.resumesAt > now) return 'throttled';
     if (queue.leasesLeft <= 0) return 'drained';
-    const isBusy = consumer.isBusy === true || holdsSuspect(queue, consumer);
-    if (isBusy && isStrict(queue, consumer)) return this.#leaveToOthers(consumer);
+    if (queue.suspects !== null && suspectsOf(queue, consumer, now).length > 0) return this.#leaveToOthers(consumer);
     if (this.#last?.consumer !== consumer) {
       this.#runs = undefined;
       if (ordered && consumer.takesRuns && !this.#isLoadedFor(consumer)) return 'loading';
@@ -307,13 +306,9 @@ export class Dispatch {
           consumer.credit.messages = 0;
           return null;
         }
-        if (isStrict(queue, consumer) && holdsAny(queue, consumer)) return this.#leaveToOthers(consumer);
-        if (isBusy && !hasOutlived(queue, consumer, known)) {
-          window.pass(known);
-          this.#busy = consumer;
-          this.#steps--;
-          continue;
-        }
+        const quietMs = quietMsOf(queue, known);
+        if (quietMs > 0 && (this.#shareOf(consumer) !== undefined || holdsSince(queue, consumer, now - quietMs)))
+          return this.#leaveToOthers(consumer);
       } else if (queue.pausedOwners?.has(consumer.owner)) return this.#leaveToOthers(consumer);
       if (entry instanceof Page) {
         this.#source.loadHead(queue, entry);
@@ -358,7 +353,7 @@ export class Dispatch {
   }
 
   #leaveToOthers(consumer: Consumer): DispatchEnd {
-    this.#busy = consumer;
+    this.busy = consumer;
     return 'drained';
   }
 
@@ -446,7 +441,9 @@ export class Dispatch {
       sharedCredit.bytes -= bytes;
     }
     if (isSuspect(this.#queue, slot)) {
-      if (!hasOutlived(this.#queue, consumer, slot)) noteSuspect(this.#queue, slot);
+      const quietMs = quietMsOf(this.#queue, slot);
+      if (quietMs > 0)
+        this.#queue.suspects = [...(this.#queue.suspects ?? []), { slot, quietMs, until: this.#source.now + quietMs }];
       if (consumer.once) credit.messages = 0;
     }
     this.#throttle(bytes);

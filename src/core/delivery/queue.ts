@@ -27,6 +27,7 @@ import { headOf, Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import { deliveriesLeft, NO_SLICES, nextDeliveryAt } from './rate-window.ts';
 import { deadShelf, firstOf } from './shelves.ts';
+import { type LeasedSuspect, postponedLeases } from './suspects.ts';
 import { DeliveryWindow, type IndexChange, NOT_BEGUN, type Slot } from './window.ts';
 
 export interface QueueEnvironment {
@@ -238,7 +239,7 @@ export class Queue {
   /** The lane ends below which deliveries may have been forgotten; `all` until re-routing is complete. */
   recovered: readonly number[] | 'all' | null = null;
   /** The suspects that consumers are working on, and some that have been settled since. See suspects.ts. */
-  suspects: Slot[] | null = null;
+  suspects: readonly LeasedSuspect[] | null = null;
   /** The consumers that get only suspects for now, and whether that was asked for again since it was last reviewed. */
   pausedOwners: Map<string, 'asked' | 'ending'> | undefined;
   readonly #environment: QueueEnvironment;
@@ -674,10 +675,9 @@ export class Queue {
     const { action, delayMs, reason, stallsMax } = settlement;
     const { now } = this.#environment;
     const renewedId = action === 'extend' && settlement.renewId ? this.nextLeaseId(slots) : undefined;
-    // A RocketMQ consumer retries a message by renewing its lease, for hours, and then no longer works on it.
-    if (renewedId !== undefined) this.suspects &&= this.suspects.filter((slot) => !slots.includes(slot));
     const cancelled = slots.find((slot) => slot.reason === 'cancelled');
     for (const slot of slots) {
+      if (renewedId !== undefined) postponedLeases.set(slot, renewedId);
       slot.leaseId = renewedId ?? slot.leaseId;
       slot.stallsMax = stallsMax ?? slot.stallsMax;
       if (reason !== undefined) this.#noteError(slot, reason, reason.slice(0, ERROR_CHARS_MAX));

@@ -2,72 +2,87 @@
  * Keeps a message that crashes its consumer from taking other messages with it. A consumer that crashes loses all its leases,
  * so a message that has lost a lease may be innocent. With one delivery left, such a message is a suspect.
  *
- * A suspect is delivered on its own, and a consumer works on only one at a time. A queue that would discard the suspect is
- * stricter: the consumer holds no other message of that queue meanwhile. The parts of a named queue do not know of each
- * other's leases, so `actors/requests/suspects.ts` asks the other parts to {@link makeWay} for a suspect.
+ * A suspect is delivered on its own, with a **quiet time** on both sides: its consumer holds no message that it got within that
+ * time, and gets no other until it has settled the suspect or that time has passed. The parts of a named queue do not know of
+ * each other's leases, so `actors/requests/suspects.ts` asks the other parts to {@link makeWay}.
  */
+import type { RecordOrigin } from '../../model/plugins.ts';
 import type { Consumer } from './consumer.ts';
 import type { Queue } from './queue.ts';
 import type { Slot } from './window.ts';
 
-export type Client = Pick<Consumer, 'owner' | 'holder' | 'reportsStarts'>;
+export type Client = Pick<Consumer, 'owner' | 'holder'>;
 
-/** A pause lasts at least this long, so that a consumer which takes its messages in order begins the suspect first. */
-const PAUSE_MS = 500;
+export interface LeasedSuspect {
+  readonly slot: Slot;
+  readonly quietMs: number;
+  /** The end of its quiet time, in Unix ms. */
+  readonly until: number;
+}
 
-/** A job must have lost two leases, or one crash would make the long jobs of a worker run one after the other. */
+/** The quiet time is limited, or one crash could make the long jobs of a worker run one after the other. */
+const QUIET_MS = { perLostLease: 10_000, max: 60_000 };
+/** A pause ends after one to two of these periods, unless it is asked for again. */
+export const PAUSE_MS = 500;
+
+/** The holders whose connections are open, of those that have timed leases. */
+export const connectedHolders = new WeakSet<RecordOrigin>();
+/** By slot: the lease that a RocketMQ consumer has renewed in order to retry the message later, so it does not work on it. */
+export const postponedLeases = new WeakMap<Slot, number>();
+
 export const isSuspect = (queue: Queue, { entry, deliveries, stalls }: Slot): boolean =>
-  stalls > (queue.settings.jobs ? 1 : 0) && queue.isLastDelivery({ entry, deliveries: deliveries + 1 });
+  stalls > 0 && queue.isLastDelivery({ entry, deliveries: deliveries + 1 });
 
-const discards = ({ settings }: Queue): boolean => settings.deadLetterTopic === '' && settings.poison === 'dead-letter';
-
-/** A native worker is exempt, because it loses attempts only for the handlers that it has chosen to run side by side. */
-export const isStrict = (queue: Queue, consumer: Client): boolean => discards(queue) && !consumer.reportsStarts;
+/**
+ * It has no limit if a failure would discard the suspect. Otherwise it is 0 if the last holder is still connected, because that
+ * one has not crashed. Some consumers retry a message by leaving it unsettled, and must not be stopped for it.
+ */
+export function quietMsOf({ settings }: Queue, { stalls, holder }: Slot): number {
+  if (settings.deadLetterTopic === '' && settings.poison === 'dead-letter') return Number.MAX_SAFE_INTEGER;
+  return holder && connectedHolders.has(holder) ? 0 : Math.min(QUIET_MS.max, stalls * QUIET_MS.perLostLease);
+}
 
 /** A RocketMQ consumer has a new owner for each request and a connection to each node, so only its address identifies it. */
 function isHeldBy(slot: Slot, { owner, holder }: Client): boolean {
-  if (slot.state !== 'leased') return false;
+  if (slot.state !== 'leased' || postponedLeases.get(slot) === slot.leaseId) return false;
   if (slot.owner === owner || (holder !== undefined && slot.holder === holder)) return true;
   return holder?.protocol === 'rocketmq' && slot.holder?.address === holder.address;
 }
 
-function leasedSuspects(queue: Queue): readonly Slot[] {
-  const leased = queue.suspects?.filter(
-    (slot) => slot.state === 'leased' && queue.window.get(slot.entry.position) === slot,
+/** The suspects that the client holds, as far as their quiet time lasts. */
+export function suspectsOf(queue: Queue, client: Client, now: number): LeasedSuspect[] {
+  const { window, suspects } = queue;
+  const current = (suspects ?? []).filter(
+    ({ slot, until }) => until > now && slot.state === 'leased' && window.get(slot.entry.position) === slot,
   );
-  queue.suspects = leased?.length ? leased : null;
-  return leased ?? [];
+  queue.suspects = current.length > 0 ? current : null;
+  return current.filter(({ slot }) => isHeldBy(slot, client));
 }
 
-export const holdsSuspect = (queue: Queue, client: Client): boolean =>
-  queue.suspects !== null && leasedSuspects(queue).some((slot) => isHeldBy(slot, client));
-
-export function holdsAny(queue: Queue, client: Client): boolean {
-  for (const slot of queue.window.counts.leased > 0 ? queue.window.slots : []) if (isHeldBy(slot, client)) return true;
+/** Whether the client holds a message that it has got after this time. A lease's id is the time at which it began. */
+export function holdsSince({ window }: Queue, client: Client, since: number): boolean {
+  for (const slot of window.counts.leased > 0 ? window.slots : [])
+    if (slot.leaseId > since && isHeldBy(slot, client)) return true;
   return false;
 }
 
 /**
- * A connection that has outlived the suspect's last lease did not crash. Some consumers retry a message by leaving it
- * unsettled, and would get only one last attempt per lease if they had to wait for each other.
+ * Called for a part of a named queue when the consumer is about to get a suspect of another part, or has got one. This part then
+ * delivers only suspects to the consumer, until that has held nothing recent here for a moment. Returns whether it does now.
  */
-export const hasOutlived = (queue: Queue, { holder }: Client, suspect: Slot): boolean =>
-  holder !== undefined && suspect.holder === holder && !discards(queue);
-
-export function noteSuspect(queue: Queue, slot: Slot): void {
-  queue.suspects = [...leasedSuspects(queue), slot];
-}
-
-/**
- * Called for a part of a named queue when the consumer is about to get a suspect of another part. Returns whether the suspect
- * must wait. In a strict queue, this part delivers only suspects to the consumer until it has held nothing here for a moment.
- */
-export function makeWay(queue: Queue, client: Client, after: (ms: number, run: () => void) => void): boolean {
-  if (!isStrict(queue, client)) return holdsSuspect(queue, client);
+export function makeWay(
+  queue: Queue,
+  client: Client,
+  quietMs: number,
+  now: number,
+  after: (ms: number, run: (now: number) => void) => void,
+): boolean {
   const { owner } = client;
+  const isBusy = (at: number): boolean =>
+    suspectsOf(queue, client, at).length > 0 || holdsSince(queue, client, at - quietMs);
   const paused = queue.pausedOwners ?? new Map<string, 'asked' | 'ending'>();
-  const review = (): void => {
-    if (paused.get(owner) === 'asked' || holdsAny(queue, client)) {
+  const review = (at: number): void => {
+    if (paused.get(owner) === 'asked' || isBusy(at)) {
       paused.set(owner, 'ending');
       after(PAUSE_MS, review);
     } else {
@@ -77,5 +92,5 @@ export function makeWay(queue: Queue, client: Client, after: (ms: number, run: (
   };
   if (!paused.has(owner)) after(PAUSE_MS, review);
   queue.pausedOwners = paused.set(owner, 'asked');
-  return holdsAny(queue, client);
+  return isBusy(now);
 }

@@ -366,3 +366,13 @@ test('in an ordered job queue, a failed job holds back its key until it is retri
   await second?.result();
   t.deepEqual(done, [2, 0, 1]);
 });
+
+test('a job that kills its worker fails alone, although the others have only two attempts', async (t) => {
+  const jobs = client.jobs('neighbours', { settings: { leaseMs: '3s' } });
+  await jobs.addBulk(numbers(4).map((data) => ({ name: 'x', data, attempts: 2 })));
+  const start = `const jobs = client.jobs('neighbours');
+    jobs.work(({ data }) => new Promise((go) => setTimeout(go, data === 3 ? 100 : 500)).then(() => begin(data)), { concurrency: 4 });
+    setInterval(async () => (await jobs.counts()).failed > 0 && process.exit(), 100)`;
+  for (let runs = 0; runs < 5 && (await jobs.counts()).failed === 0; runs++) await crash(start, 3);
+  t.like(await jobs.counts(), { completed: 3, failed: 1 });
+});

@@ -131,6 +131,9 @@ test('after crashes, a member gets a last attempt only while it holds no record 
   t.is(await member.ack(wire, 1, 1), errors.NONE);
   t.deepEqual(await fetch(1), [last(0)]);
   t.deepEqual(await fetch(2), [], 'the member holds a last attempt');
+  t.deepEqual(await fetch(0, 1_500), [], 'the pause lasts as long as that attempt');
+  await fetch(1, 0);
+  await member.ack(wire, -1);
   t.deepEqual(await fetch(0), [range(1, 1)], 'the pause ends');
 });
 

@@ -278,17 +278,18 @@ test('a popped message reappears after its invisible time, and only its newest h
   t.is((await wire.pop(topic, { pollTime: 0 })).code, 210);
 });
 
-test('after a crash, a consumer pops one last attempt at a time from all queues, unless it only let them time out', async (t) => {
-  const topic = 'suspects';
-  await create(topic);
-  await wire.request(200, {}, { groupName: topic, retryMaxTimes: 1 });
-  for (const queueId of [0, 1, 2, 3]) await wire.send(topic, 'work', {}, { e: queueId });
-  const [crashed, restarted] = [await open(), await open()];
-  for (const queueId of [0, 1, 2, 3]) await crashed.pop(topic, { queueId, invisibleTime: 1 });
-  const popped = async (by: typeof wire) => bodiesOf(await by.pop(topic));
-  t.deepEqual([await popped(crashed), await popped(crashed)], [['work'], ['work']]);
-  t.deepEqual([await popped(restarted), await popped(restarted)], [['work'], []]);
-});
+for (const hasCrashed of [true, false])
+  test(`after ${hasCrashed ? 'a crash' : 'a timeout'}, a consumer pops ${hasCrashed ? 'one last attempt at a time' : 'all last attempts'} from all queues`, async (t) => {
+    const topic = `suspects-${hasCrashed}`;
+    await create(topic);
+    await wire.request(200, {}, { groupName: topic, retryMaxTimes: 1 });
+    for (const queueId of [0, 1]) await wire.send(topic, 'work', {}, { e: queueId });
+    const [first, next] = [await open(), await open()];
+    for (const queueId of [0, 1]) await first.pop(topic, { queueId, invisibleTime: 2_000 });
+    if (hasCrashed) first.socket.destroy();
+    t.deepEqual(bodiesOf(await next.pop(topic)), ['work']);
+    t.deepEqual(bodiesOf(await next.pop(topic)), hasCrashed ? [] : ['work']);
+  });
 
 test('members learn of changes, and lock queues exclusively', async (t) => {
   const [a, b] = [await open(), await open()];

@@ -72,12 +72,13 @@ test('in a queue that would discard a suspect, a consumer holds it alone, so a s
   t.deepEqual(valuesOf(take('one')), ['b']);
 });
 
-test('in a queue with dead letters, a consumer that holds a suspect still gets new messages, but no second suspect', (t) => {
-  const { node, topic, take, crash } = setUp('partition', { deadLetterTopic: 'work.dlq' });
+test('in a queue with dead letters, a suspect is alone for ten seconds for each lease that it has lost', (t) => {
+  const { node, topic, queue, crash } = setUp('partition', { deadLetterTopic: 'work.dlq' });
+  const take = (owner: string, waitMs = 200) => valuesOf(node.acquire(queue, { owner, waitMs, leaseMs: 3_600_000 }));
   crash();
   crash();
   node.publish(topic, ['new']);
-  t.deepEqual([take('one'), take('one'), take('other')].map(valuesOf), [['a'], ['new'], ['b']]);
+  t.deepEqual([take('one'), take('other'), take('one', 19_000), take('one', 2_000)], [['a'], ['b'], [], ['poison']]);
 });
 
 test('a suspect that a RocketMQ consumer has put off does not hold up the next', (t) => {
