@@ -81,10 +81,14 @@ for (const [change, revoke] of Object.entries(OF_TOPIC))
 
 for (const [change, revoke] of Object.entries(OF_GROUP))
   for (const kind of ['RETRY', 'DLQ'])
-    test(`a ${change} stops waiting polls of a ${kind} topic, which need only the group right`, async (t) => {
+    test(`a ${change} stops waiting polls of a group's ${kind} topic`, async (t) => {
       const name = `${kind}-${change.replaceAll(' ', '-')}`;
-      const [topic, consumerGroup] = [`%${kind}%${name}`, `${name}-readers`];
-      const client = await clientOf(name, `read group ${name}`, `read group ${consumerGroup}`);
+      // The right on its group opens a retry topic, also to another group. Dead letters need a right on their topic.
+      const [topic, consumerGroup, further] =
+        kind === 'RETRY'
+          ? [`%RETRY%${name}`, `${name}-readers`, `read group ${name}-readers`]
+          : [`%DLQ%${name}-workers`, name, `read topic .DLQ.${name}-workers`];
+      const client = await clientOf(name, `read group ${name}`, further);
       await other.send(topic, 'first');
       t.deepEqual(bodiesOf(await client.pop(topic, { consumerGroup })), ['first']);
       const polls = [client.pull(topic, 1, { consumerGroup }), client.pop(topic, { consumerGroup })];
