@@ -19,6 +19,8 @@ interface LocalNode {
   readonly node: number;
   /** A listener that is disabled has no port. */
   ports: Readonly<Record<'native' | 'cluster' | 'admin', number> & { kafka?: number }>;
+  /** The flags that move the ports which it would share with the other nodes. */
+  moved?: string[];
   pid?: number | undefined;
   /** The URL of its admin port, once the node is ready. */
   portal?: string | undefined;
@@ -52,20 +54,21 @@ export function localClusterCommand(context: CommandContext): Command {
         '--log-level=warn',
         '--log-format=pretty',
       ];
-      const flagsFor = ({ node, ports }: LocalNode): string[] => [
+      const flagsFor = ({ node, ports, moved = [] }: LocalNode): string[] => [
         ...Object.entries(ports).map(([name, port]) => `--${name}-port=${port}`),
         `--data=${join(flags.data, `node-${node}`)}`,
         `--cluster-advertised=127.0.0.1:${ports.cluster}`,
         ...common,
         ...extra,
+        ...moved,
       ];
-      for (const node of nodes) node.ports = await portsWith(context, flagsFor(node));
+      for (const node of nodes) Object.assign(node, await portsWith(context, flagsFor(node), node));
       await runNodes(context, nodes, globalsOf(self, context).json, flagsFor);
     });
 }
 
-/** The user's flags, the environment and a settings file may move or disable a listener. */
-async function portsWith({ dependencies }: CommandContext, flags: string[]): Promise<LocalNode['ports']> {
+/** The user's flags, the environment and a settings file may move or disable a listener. Each node adds 100 to such ports. */
+export async function portsWith({ dependencies }: CommandContext, flags: string[], { node, ports }: LocalNode) {
   const start = withSettings(new Command().exitOverride().configureOutput({ writeErr() {} }), dependencies);
   try {
     start.parseOptions(flags);
@@ -74,9 +77,19 @@ async function portsWith({ dependencies }: CommandContext, flags: string[]): Pro
   }
   const settings = await dependencies.settingsInForce(flagsOf(start, dependencies));
   const read = (name: string): unknown => settings.find(({ key }) => key === name)?.value;
-  const port = (listener: string): number => Number(read(`${listener}.port`));
+  const moved = new Map<string, number>();
+  for (const { key, value, from } of node === 1 ? [] : settings) {
+    const isShared = /(\.p|P)ort$/.test(key) && Number(value) > 0 && !Object.values(ports).includes(Number(value));
+    // Giving a disabled protocol a port would enable it.
+    const isOpen = from !== 'default' || read(key.replace(/\..*/, '.enabled')) !== false;
+    if (isShared && isOpen) moved.set(key, Number(value) + 100 * (node - 1));
+  }
+  const port = (listener: string): number => moved.get(`${listener}.port`) ?? Number(read(`${listener}.port`));
   const kafka = read('kafka.enabled') === true && { kafka: port('kafka') };
-  return { native: port('native'), cluster: port('cluster'), ...kafka, admin: port('admin') };
+  return {
+    ports: { native: port('native'), cluster: port('cluster'), ...kafka, admin: port('admin') },
+    moved: dependencies.settings.flatMap(({ key, flag }) => (moved.has(key) ? `${flag}=${moved.get(key)}` : [])),
+  };
 }
 
 async function runNodes(
@@ -130,8 +143,8 @@ async function readyAt(port: number, signal: AbortSignal): Promise<string | unde
 
 function banner(nodes: readonly LocalNode[]): string {
   const rows = nodes.map(
-    ({ node, pid, ports, portal }) =>
-      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  ${ports.kafka ? `Kafka 127.0.0.1:${ports.kafka}  ` : ''}${portal}`,
+    ({ node, pid, ports, portal, moved = [] }) =>
+      `  node ${node}  process ${pid}  native 127.0.0.1:${ports.native}  ${ports.kafka ? `Kafka 127.0.0.1:${ports.kafka}  ` : ''}${[portal, ...moved].join('  ')}`,
   );
   return `The cluster is ready.
 ${rows.join('\n')}
