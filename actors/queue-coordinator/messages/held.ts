@@ -58,6 +58,14 @@ export function countEnding(queue: Queue, state: MessageState): number {
   return shelves.flatMap(({ pieces }) => pieces).reduce((sum, { length }) => sum + length, slots.length);
 }
 
+/** Counts the jobs that are reported as parked although they have not failed, because their result may not be stored. */
+export function countParkedResults(queue: Queue, state: 'completed' | 'cancelled'): number {
+  if (queue.refused === 0) return 0;
+  const shelves = queue.parkedOnShelves > 0 ? deadShelves(queue, state) : [];
+  const slots = [...queue.window.slots].filter((slot) => slot.state === 'parked' && slot.reason === state);
+  return shelves.flatMap(({ pieces }) => pieces).reduce((sum, { length }) => sum + length, slots.length);
+}
+
 /** A message of which nothing is known but its state. */
 export function plainlyHeld(message: PublishedMessage, state: MessageState, position = -1): HeldMessage {
   const { topic, partition, offset, timestamp, key, value, headers } = message;

@@ -20,7 +20,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, type Task } from '../../messaging/task.ts';
 import { type QueueCoordinatorRequest, type QueueCoordinatorResponse, queueCoordinatorAddress } from '../contract.ts';
 import type { Queues } from '../roles.ts';
-import { plainlyHeld } from './held.ts';
+import { countParkedResults, plainlyHeld } from './held.ts';
 import { countScheduled } from './scheduled-jobs.ts';
 import { all, ask, awaitMoves, partitionsOf, Refusal, searchTopic, type TopicPartition } from './steps.ts';
 
@@ -44,6 +44,8 @@ export class KeptOutcomes {
   /** The unfinished jobs are counted first, so a job that finishes meanwhile is not missed. */
   *count(): Task<Record<MessageState, number> | undefined> {
     const { ready, leased, delayed, scheduled = 0, parked } = this.#queue.countsUpTo(0);
+    const completed = countParkedResults(this.#queue, 'completed');
+    const cancelled = countParkedResults(this.#queue, 'cancelled');
     const outcomes = yield* this.#open();
     if (outcomes === undefined) return undefined;
     const [inSchedulers = 0, ...kept] = yield* all([
@@ -52,7 +54,7 @@ export class KeptOutcomes {
     ]);
     if (kept.includes(undefined)) return undefined;
     const unfinished = { waiting: ready, running: leased, retrying: delayed, delayed: scheduled + inSchedulers };
-    const counts = { ...unfinished, failed: parked, completed: 0, cancelled: 0 };
+    const counts = { ...unfinished, failed: parked - completed - cancelled, completed, cancelled };
     for (const [index, { state }] of outcomes.entries()) counts[state] += kept[index] as number;
     return counts;
   }
