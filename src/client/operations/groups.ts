@@ -59,16 +59,21 @@ async function resetOffsets(
   const group = await tryRead(run, (limits) => admin.describeGroup(name, limits));
   const options = { ...(partitions && { partitions }), dryRun: run.dryRun === true, ...run.limits, ...undo };
   const known = group instanceof CallboardError ? [] : group.partitions.filter((part) => part.topic === topic);
-  const ranges = new Map(known.map((part) => [part.partition, part]));
+  const begins = new Map(known.map((part) => [part.partition, part.begin]));
+  const consumer = groupConsumer(name, group);
+  // A component starts at the beginning of a partition in which it has no offset.
+  const starts = consumer.kind === 'group' ? [] : await tryRead(run, (limits) => admin.offsets(topic, 'begin', limits));
+  const startsAtBegin = !(starts instanceof CallboardError) && starts.length > 0;
+  for (const { partition, offset } of startsAtBegin ? starts : []) begins.set(partition, offset);
   const parts = (await admin.resetGroup(name, topic, to, options)).map((part) => {
     // The records before the beginning are gone, so they are neither skipped nor read again.
-    const begin = ranges.get(part.partition)?.begin ?? 0;
-    const distance = part.from < 0 ? 0 : Math.max(begin, part.to) - Math.max(begin, part.from);
+    const begin = begins.get(part.partition) ?? 0;
+    const distance = part.from < 0 && !startsAtBegin ? 0 : Math.max(begin, part.to) - Math.max(begin, part.from);
     return { ...part, dropped: Math.max(0, distance), repeated: Math.max(0, -distance) };
   });
-  const unknown = parts.filter(({ from, error }) => from < 0 && error === undefined).length;
+  const unknown = parts.filter(({ from, error }) => from < 0 && !startsAtBegin && error === undefined).length;
   const effect = {
-    ...groupConsumer(name, group),
+    ...consumer,
     dropped: sum(parts.map(({ dropped }) => dropped)),
     repeated: sum(parts.map(({ repeated }) => repeated)),
   };
