@@ -1,10 +1,12 @@
 /** `callboard dlq`: lists, shows, redrives and deletes the dead letters of a queue or consumer group. */
 
 import { Command } from 'commander';
-import type { DeadLetter, DeadLetterSelection, MatchCount } from '../../client/index.ts';
+import type { Admin, DeadLetter, DeadLetterSelection, MatchCount } from '../../client/index.ts';
 import type { Run } from '../../client/operations/operation.ts';
 import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
+import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/named-queue.ts';
 import { printable } from '../../model/printable.ts';
+import type { RequestLimits } from '../client.ts';
 import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
@@ -65,6 +67,15 @@ export function dlqCommand(context: CommandContext): Command {
 
 const toJson = (letter: DeadLetter): object => ({ ...letter, message: JSON.parse(messageJson(letter.message)) });
 
+/** RocketMQ's dead letters are ordinary records of another topic, which may be absent or not readable for this user. */
+async function noneFound(admin: Admin, name: string, limits: RequestLimits): Promise<string> {
+  const topic = ROCKETMQ_DEAD_LETTER_PREFIX + name;
+  const described = await admin.describeTopic(topic, limits).catch(() => undefined);
+  return described?.partitions.some((part) => 'end' in part && part.end > part.begin)
+    ? `RocketMQ's dead letters of ${name} are in the topic ${topic}. Read them with "callboard sub ${topic} --from beginning --exit-at-end".`
+    : 'No dead letters found.';
+}
+
 function list(name: string, options: SelectOptions & { limit?: string }): AdminWork {
   const limit = parseLimit(options.limit);
   return async (admin, limits) => {
@@ -84,7 +95,7 @@ function list(name: string, options: SelectOptions & { limit?: string }): AdminW
       value: cell(message.value),
     }));
     const more = rows.length === limit ? `Showing the first ${limit}; raise --limit for more.` : '';
-    return [letters.map(toJson), table(rows) || 'No dead letters found.', more];
+    return [letters.map(toJson), table(rows) || (await noneFound(admin, name, limits)), more];
   };
 }
 
@@ -99,7 +110,7 @@ const causes =
     }));
     const others = rows.reduce((left, { count }) => left - count, found.count);
     const lines = [
-      table(rows) || 'No dead letters found.',
+      table(rows) || (await noneFound(admin, name, limits)),
       ...(others > 0 ? [`Rarer causes have ${counted(others, 'dead letter')}.`] : []),
       ...(found.countMax > found.count ? [`These are the first ${found.count} of up to ${found.countMax}.`] : []),
     ];

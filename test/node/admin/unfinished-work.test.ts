@@ -87,6 +87,27 @@ test('stopped actors keep their messages, until the named commands give them up'
   await until(async () => (await begin('payments')) === 4);
 });
 
+test("a reset counts a component's partition without an offset from its beginning", async (t) => {
+  await admin.deleteTopic('payments');
+  await admin.createTopic('payments');
+  await run('pub payments --key a 1 2 3');
+  const reset = 'group reset plugin.accounts --topic payments --to end';
+  for (const command of [`${reset} --dry-run`, reset])
+    t.regex(await run(command), /For keyed actors accounts: 3 messages dropped\.\n(?!.*leave out)/s);
+});
+
+test("the dead-letter commands name the topic of a RocketMQ group's dead letters", async (t) => {
+  await send('launches');
+  await run('sub launches --group rockets --from beginning --exit-at-end');
+  t.is(await run('dlq list rockets'), 'No dead letters found.\n');
+  await admin.createTopic('.DLQ.rockets');
+  t.is(await run('dlq list rockets'), 'No dead letters found.\n');
+  await send('.DLQ.rockets');
+  t.regex(await run('dlq causes rockets'), /in the topic \.DLQ\.rockets/);
+  const read = /"callboard ([^"]+)"/.exec(await run('dlq list rockets'))?.[1];
+  t.is(await run(`${read} --format %s`), '123');
+});
+
 test('a tier keeps unfinished messages, which leave the local disk', async (t) => {
   await backlog('tiered', { tiered: true });
   await admin.createTopic('unread', { settings: { ...SHORT, tiered: true } });
