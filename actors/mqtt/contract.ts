@@ -130,6 +130,8 @@ export type SubscriptionChange = SubscribeCommand | UnsubscribeCommand;
 
 /** The scope whose coordinator owns the retained messages. Part of the storage format. */
 export const RETAINED_SCOPE = '$retained';
+/** A mapping's prefix follows this in the scope of its withheld retained messages. Part of the storage format. */
+export const WITHHELD_SCOPE = `${RETAINED_SCOPE}/`;
 
 /**
  * Asks for room in a user's share before retained messages are published. It has the form of a query without filters,

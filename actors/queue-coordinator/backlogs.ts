@@ -18,13 +18,20 @@ import {
   type StartedPart,
 } from '../../src/model/dependents.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import { deadLettersIn, type Holder, isShareGroup, tracksDeadLetters } from '../../src/model/holders.ts';
+import {
+  amqpHolder,
+  deadLettersIn,
+  type Holder,
+  isShareGroup,
+  mqttMapping,
+  tracksDeadLetters,
+} from '../../src/model/holders.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { listsResults } from '../../src/model/kept-jobs.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { gatherEach } from '../messaging/gather.ts';
-import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
+import { MQTT_EXTENSION, RETAINED_SCOPE, WITHHELD_SCOPE } from '../mqtt/contract.ts';
 import { isAboveQos0 } from './qos.ts';
 import type { Queues } from './roles.ts';
 import type { Router } from './router.ts';
@@ -43,8 +50,11 @@ export const followsRetention = ({ client }: Queues, { ref, settings, extension 
 /** @param topic the name of a topic that the queue reads. */
 export function holderOf({ client }: Queues, queue: Queue, topic = ''): Holder {
   const { documents } = client.metadata;
-  if (queue.extension === MQTT_EXTENSION) return { kind: 'mqtt session', name: '' };
-  if (queue.extension !== undefined) return { kind: 'amqp queue', name: queue.ref.name };
+  const { name, scope = '' } = queue.ref as { name: string; scope?: string };
+  const isWithheld = name === RETAINED_QUEUE.name && scope.startsWith(WITHHELD_SCOPE);
+  if (queue.extension === MQTT_EXTENSION)
+    return isWithheld ? mqttMapping(scope.slice(WITHHELD_SCOPE.length)) : { kind: 'mqtt session', name: '' };
+  if (queue.extension !== undefined) return amqpHolder(scope, name);
   if (!tracksDeadLetters(documents, queue, topic)) return { kind: 'queue', name: queue.ref.name };
   return deadLettersIn(documents, topic) ?? { kind: 'dead letters', name: topic };
 }
@@ -131,13 +141,14 @@ class BacklogCount {
     const amqp: Dependent[] = [];
     const popGroups: string[] = [];
     const parts: StartedPart[] = [];
+    const withheld = this.#withheldRetained();
     const hasTotals = this.#hasAllInSpans(MQTT_EXTENSION);
     const sessions = {
       kind: 'mqtt session' as const,
       name: '',
       consumers: 0,
       unconsumed: 0,
-      ...(hasTotals && this.#sessionTotals()),
+      ...(hasTotals && this.#sessionTotals(withheld)),
     };
     const visited = new Set(
       [...extensions.keys()].filter((name) => this.#reads(name) && !(hasTotals && name === MQTT_EXTENSION)),
@@ -163,7 +174,7 @@ class BacklogCount {
       const unconsumed = queue.window.length === 0 ? 0 : this.count(queue);
       if (extension !== MQTT_EXTENSION) {
         const isReader = unconsumed > 0 || topicNames.has(extensions.get(extension)?.topicOf?.(queue) ?? '');
-        if (isReader) amqp.push({ kind: 'amqp queue', name: ref.name, unconsumed });
+        if (isReader) amqp.push({ ...holderOf(this.#engine, queue), unconsumed });
       } else if (unconsumed > 0 && ref.name !== RETAINED_QUEUE.name) {
         sessions.consumers++;
         sessions.unconsumed += unconsumed;
@@ -174,6 +185,9 @@ class BacklogCount {
       ...mergeDependents([...natives, ...this.#formerReaders()]),
       ...foldDependents(amqp),
       ...(sessions.consumers ? [sessions] : []),
+      ...withheld
+        .map((queue) => ({ ...holderOf(this.#engine, queue), unconsumed: this.count(queue) }))
+        .filter(({ unconsumed }) => unconsumed > 0),
     ];
     return { dependents, lowest: [...this.#lowest], popGroups, parts, isEstimate: this.#isEstimate };
   }
@@ -202,12 +216,19 @@ class BacklogCount {
     return this.#query.isWhole && this.#followers.has(follower) && !this.#mixed.has(follower);
   }
 
-  #sessionTotals(): { consumers: number; unconsumed: number } {
+  /** The queues of the retained messages that wait for a right; see mqtt/coordinator/withheld-retained.ts. */
+  #withheldRetained(): Queue[] {
+    const { state, client } = this.#engine;
+    const prefixes = ['', ...this.#query.topics.flatMap(({ id }) => client.topics.get(id)?.settings.mqttPrefix || [])];
+    return prefixes.flatMap((prefix) => state.find({ ...RETAINED_QUEUE, scope: WITHHELD_SCOPE + prefix }) ?? []);
+  }
+
+  #sessionTotals(withheld: readonly Queue[]): { consumers: number; unconsumed: number } {
     const { state, touched } = this.#engine;
     for (const queue of touched) state.recount(queue);
     const { queues, messages } = state.totalsOf(MQTT_EXTENSION);
-    const retained = state.find(RETAINED_QUEUE)?.counted ?? 0;
-    return { consumers: queues - Math.sign(retained), unconsumed: messages - retained };
+    const retained = [state.find(RETAINED_QUEUE), ...withheld].flatMap((queue) => queue?.counted || []);
+    return { consumers: queues - retained.length, unconsumed: retained.reduce((left, one) => left - one, messages) };
   }
 
   #native(queue: Queue): Dependent | null {

@@ -4,6 +4,7 @@
  * groups and RocketMQ's groups follow retention.
  */
 
+import { qualifiedName } from './amqp/mapping.ts';
 import { componentsOf, groupOfPlugin, stopCommandOf } from './components.ts';
 import { namesOfConnector } from './connectors.ts';
 import type { ConsumerKind } from './impact.ts';
@@ -66,6 +67,30 @@ export const tracksDeadLetters = (
 export const isShareGroup = (documents: Documents, name: string): boolean =>
   definitionOf(documents, name).share.defaultIsolation !== undefined;
 
+/** A mapping holds the retained messages that wait for a right. The prefix of MQTT's default topic is empty. */
+export const mqttMapping = (prefix: string): Holder => ({
+  kind: 'mapping',
+  name: prefix === '' ? 'MQTT default topic' : `MQTT prefix ${prefix}`,
+});
+
+const DELAYED_EXCHANGE = ' (delayed exchange)';
+
+/** An internal queue of withheld or held messages goes by the queue or exchange whose removal discards them. */
+export function amqpHolder(vhost: string, queue: string): Holder {
+  const key = /^(?:\/[^/]*\/)?amq\.(?:with)?held\.(\[.*)$/s.exec(queue)?.[1];
+  const [purpose, name] = JSON.parse(key ?? '[]') as string[];
+  const suffix = purpose === 'exchange' || purpose === 'delay' ? DELAYED_EXCHANGE : '';
+  return { kind: 'amqp queue', name: name === undefined ? queue : qualifiedName(vhost, name) + suffix };
+}
+
+function amqpRemedyFor(qualified: string): string {
+  const [, vhost, name = ''] = /^(?:\/([^/]*)\/)?(.*)$/s.exec(qualified) ?? [];
+  const query = `?${vhost ? `vhost=${vhost}&` : ''}name=${encodeURIComponent(name.replace(DELAYED_EXCHANGE, ''))}`;
+  return name.endsWith(DELAYED_EXCHANGE)
+    ? `See "callboard acl delegations" for a missing right, or delete the exchange in the portal or with "DELETE /api/v1/amqp/exchange${query}" of the admin API.`
+    : `Consume its messages, or purge or delete it in the portal. The admin API purges it with "POST /api/v1/amqp/queue/purge${query}". If its messages are withheld, "callboard acl delegations" says why.`;
+}
+
 function remedyFor({ kind, name }: Holder, topic: string): string {
   const shown = printable(name);
   const reset = (group: string): string => `"callboard group reset ${group} --topic ${topic} --to end"`;
@@ -83,6 +108,12 @@ function remedyFor({ kind, name }: Holder, topic: string): string {
       const ofRoutes = kind === 'plugin' ? ' If it routes this topic, remove the plugin instead.' : '';
       return `Let it catch up, or give its messages up with "${stopCommandOf({ kind, name })}" and ${reset(group)}.${ofRoutes}`;
     }
+    case 'amqp queue':
+      return amqpRemedyFor(name);
+    case 'mqtt session':
+      return 'Find them with "callboard mqtt session list --most-queued". Let their clients connect, or give their messages up with "callboard mqtt session delete CLIENT-ID".';
+    case 'mapping':
+      return `Its retained messages are withheld. Restore the right that "callboard acl delegations" names, or make MQTT's retained topic writable.${name === mqttMapping('').name ? '' : ` To give them up, run "callboard topic alter ${topic} --set mqttPrefix=".`}`;
     default:
       return 'Consume or purge the messages.';
   }

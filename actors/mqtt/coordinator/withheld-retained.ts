@@ -20,7 +20,7 @@ import type { StoredMessage } from '../../../src/model/message.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { MQTT_EXTENSION, RETAINED_SCOPE } from '../contract.ts';
+import { MQTT_EXTENSION, WITHHELD_SCOPE } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import { RETAINED_QUEUE, type Sources } from './sources.ts';
 
@@ -34,8 +34,6 @@ interface Holding {
   isBusy: boolean;
 }
 
-/** The prefix follows this in the scope of a holding. Part of the storage format. */
-const SCOPE = `${RETAINED_SCOPE}/`;
 const OWNER = 'withheld';
 const SETTINGS = { deliveriesMax: -1, unackedMax: 1_000 };
 /** A ban can end without a change of the rules. */
@@ -64,7 +62,8 @@ export class WithheldRetained {
     this.#store = store;
     for (const handle of environment.host.queues()) {
       const { name, scope = '' } = handle.ref as { name: string; scope?: string };
-      if (name === RETAINED_QUEUE && scope.startsWith(SCOPE)) this.#serve(scope.slice(SCOPE.length), handle);
+      if (name === RETAINED_QUEUE && scope.startsWith(WITHHELD_SCOPE))
+        this.#serve(scope.slice(WITHHELD_SCOPE.length), handle);
     }
   }
 
@@ -75,7 +74,7 @@ export class WithheldRetained {
     let holding = this.#holdings.get(prefix);
     if (holding === undefined) {
       if (this.#deny(name, topic) === null) return this.#store;
-      const ref = { name: RETAINED_QUEUE, extension: MQTT_EXTENSION, scope: SCOPE + prefix };
+      const ref = { name: RETAINED_QUEUE, extension: MQTT_EXTENSION, scope: WITHHELD_SCOPE + prefix };
       const handle = host.declare(ref, SETTINGS, { evenIfFull: true });
       assert(handle.ok, 'the settings of a queue for withheld retained messages are invalid');
       holding = this.#serve(prefix, handle.value);

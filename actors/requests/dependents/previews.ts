@@ -1,11 +1,13 @@
 /** Tells what the deletion of topics, or a change of their settings, would do to their records and dependents. */
 
 import { componentsOf } from '../../../src/model/components.ts';
+import { sumOfImpacts } from '../../../src/model/dependents.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { notSupported, supports } from '../../../src/model/features.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
 import { consumerText } from '../../../src/model/impact-text.ts';
 import type { SettingChange } from '../../../src/model/live-settings.ts';
+import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { STORE_SOURCE } from '../../../src/model/plugins.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import { applyDefaults } from '../../../src/model/topic-defaults.ts';
@@ -59,11 +61,11 @@ function* ofDeletion(
     if (deleted > 0 && isCompacted(settings)) survey.note('The counts include messages that compaction has removed.');
   }
   const { effects, notes } = impactOf(survey, deleted);
-  // These drop no message, but they end with their topic.
+  // These end with their topic, and drop no message unless a mapping has withheld some.
   const ending = effects.filter(({ kind }) => kind === 'mapping' || kind === 'repeat');
   return ok({
     deleted,
-    effects: effects.filter((effect) => !ending.includes(effect)),
+    effects: effects.filter((effect) => effect.dropped > 0 || !ending.includes(effect)),
     notes: [...ending.map((effect) => `Ends ${effect.name === '' ? '' : 'the '}${consumerText(effect)}.`), ...notes],
   });
 }
@@ -78,11 +80,22 @@ function* ofAlteration(context: RequestContext, request: AlterTopicRequest): Tas
     return ok({ ...NO_IMPACT, notes: [`Counting messages needs the describe right on topic ${request.name}.`] });
   const after = (reply as Reply & { call: 'alterTopic' }).topic;
   const changes = [[before.value, after.settings]] as const;
-  const impact = yield* ofRetention(survey, changes);
+  const ofLimits = yield* ofRetention(survey, changes);
+  const impact = sumOfImpacts([ofLimits, yield* ofUnmapping(new Survey(context), before.value, after, ofLimits)]);
   return ok({
     ...impact,
     notes: [...impact.notes, ...finalityNotes(context, changes), ...storeNotes(before.value, after)],
   });
+}
+
+/** Removing or changing `mqttPrefix` discards the withheld retained messages. Leaves out those that `counted` has. */
+function* ofUnmapping(survey: Survey, before: Topic, after: Topic, counted: Impact): Task<Impact> {
+  const { mqttPrefix = '' } = before.settings;
+  if (!isPrefix(mqttPrefix) || mqttPrefix === after.settings.mqttPrefix) return NO_IMPACT;
+  const { dependents } = yield* survey.backlogs([before], yield* survey.measure([before]), true);
+  const known = counted.effects.find(({ kind }) => kind === 'mapping')?.dropped ?? 0;
+  for (const one of dependents) if (one.kind === 'mapping') survey.add({ ...one, unconsumed: one.unconsumed - known });
+  return impactOf(survey, 0);
 }
 
 /** Growing a plugin's store is how an operator accepts that its source grows. */

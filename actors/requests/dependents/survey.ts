@@ -18,7 +18,7 @@ import {
   unstartedBacklogs,
 } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
-import { deadLetterOwners, holderText, unnamedHolderText } from '../../../src/model/holders.ts';
+import { deadLetterOwners, holderText, mqttMapping, unnamedHolderText } from '../../../src/model/holders.ts';
 import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
 import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
@@ -278,10 +278,18 @@ export class Survey {
     return dependents;
   }
 
-  /** Names the consumers for which the topic's retention is waiting. */
+  /** Names the consumers for which the topic's retention is waiting. Call it after {@link addTopics}. */
   noteHolders({ name }: Topic, partitions: readonly Measured[]): void {
     const all = partitions.flatMap(({ holders = [] }) => holders.map((one) => ({ ...one, unconsumed: 0 })));
-    for (const one of this.shown(all)) this.note(one.consumers ? unnamedHolderText(name) : holderText(one, name));
+    const present = this.shown(all.filter((holder) => !this.#hasLetGo(holder)));
+    for (const one of present) this.note(one.consumers ? unnamedHolderText(name) : holderText(one, name));
+  }
+
+  /** A partition remembers a holder until it asks again, although the holder's messages may have been relocated since. */
+  #hasLetGo({ kind, name }: Dependent): boolean {
+    if (kind !== 'amqp queue' && kind !== 'mqtt session') return false;
+    const holds = (one: Dependent): boolean => one.kind === kind && [name, ''].includes(one.name) && one.unconsumed > 0;
+    return !this.#found.some(holds) && ![...this.#notes].some((note) => note.includes(NO_ANSWER));
   }
 
   /** Adds everything that depends on the topics, and returns the number of their offsets. */
@@ -301,7 +309,7 @@ export const lengthOf = (spans: readonly OffsetSpan[]): number =>
 function linksOf({ settings, mirror }: Topic): Dependent[] {
   const { mqttPrefix = '', amqpExchange = '' } = settings;
   const mappings = [
-    ...(isPrefix(mqttPrefix) ? [`MQTT prefix ${mqttPrefix}`] : []),
+    ...(isPrefix(mqttPrefix) ? [mqttMapping(mqttPrefix).name] : []),
     ...(mapsExchange(settings) ? [`AMQP exchange ${qualifiedName(vhostOf(settings), amqpExchange)}`] : []),
   ];
   const mirrors = isReadOnly(mirror) && !isRestoreLink(mirror) ? [mirror.name] : [];

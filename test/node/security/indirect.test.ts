@@ -529,9 +529,52 @@ test.serial('a refused retained name lets the others of its topic pass, and ends
   await access.addRules([denial]);
   await retain('doors', ['vault', 'front'], 'open');
   t.like(await retained('doors/#'), { total: 1, items: [{ name: 'doors/front' }] });
-  await admin.http('PATCH /topics/doors', { settings: { mqttPrefix: '' } });
+  const mapping = { kind: 'mapping', name: 'MQTT prefix doors' };
+  t.deepEqual((await client.admin().dependents('topic', 'doors')).dependents, [{ ...mapping, unconsumed: 1 }]);
+  const loss = /For mapping MQTT prefix doors: 1 message dropped/;
+  t.regex(await cli('topic', 'delete', 'doors', '--dry-run'), loss);
+  t.regex(await cli('topic', 'alter', 'doors', '--set', 'mqttPrefix=gates', '--dry-run'), loss);
+  t.regex(await cli('topic', 'alter', 'doors', '--set', 'mqttPrefix='), loss);
   await access.removeRules([denial]);
   t.like(await retained('doors/vault'), { total: 0 });
+});
+
+test.serial("retention names withheld messages' owners, and the advice frees their records", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'callboard-indirect-'));
+  const broker = await start({ data: folder, 'topics.engine': 'local', 'undo.keepMs': 0 });
+  t.teardown(() => broker.stop().finally(() => rmSync(folder, { recursive: true })));
+  const topics = broker.client.admin();
+  const owner = await broker.user('owner', 'all topic', 'all mqtt bells/#', 'all queue', 'all exchange');
+  const channel = await owner.channel();
+  await channel.assertExchange('bells', 'fanout');
+  await channel.bindQueue((await channel.assertQueue('in box')).queue, 'bells', '');
+  const settings = { mqttPrefix: 'bells', amqpExchange: 'bells', retentionMs: 1_000, segmentMs: 1_000 };
+  await owner.http('POST /topics', { name: 'bells', settings });
+  await (await broker.admin.mqtt()).subscribe('other');
+  await broker.access.ban({ type: 'user', name: 'owner' });
+  const send = (key: string, bytes: number) =>
+    broker.client.producer().send({ topic: 'bells', key, value: 'x'.repeat(bytes), headers: { 'mqtt.retain': '1' } });
+  await send('front', 10_000);
+  const notes = async () => (await topics.dependents('topic', 'bells')).notes.join('\n');
+  const advice = await until(notes, { accept: (text) => text.includes('AMQP queue') && text.includes('mapping') });
+  t.regex(advice, /waits for mapping MQTT prefix bells\..*acl delegations.*topic alter bells --set mqttPrefix="/);
+  t.regex(advice, /waits for AMQP queue in box\./);
+  await broker.admin.http(`POST ${/"POST \/api\/v1([^"]+)"/.exec(advice)?.[1]}`, {});
+  // The partition still remembers that holder, as it does after a relocation.
+  t.notRegex(await notes(), /AMQP queue/);
+  await topics.alterTopic('bells', { settings: { mqttPrefix: '' } });
+  await until(async () => (await notes()) === '' && (await topics.offsets('bells', 'begin'))[0]?.offset === 1);
+});
+
+test.serial('a job whose result is parked counts as completed', async (t) => {
+  const jobs = client.jobs('chores', { onError() {} });
+  await jobs.add('good', {});
+  await jobs.add('bad', {}, { attempts: 1 });
+  for (const name of ['chores.results', 'chores.dlq']) await access.setTopicMode(name, 'read-only');
+  const working = jobs.work(({ name }) => (name === 'bad' ? Promise.reject(new Error('boom')) : 'done'));
+  await until(() => parked('chores'), { accept: (count) => count === 2 });
+  t.like(await jobs.counts(), { failed: 1, completed: 1 });
+  await Promise.all([jobs.close(), working]);
 });
 
 test.serial('retained values wait while the retained topic is read-only', async (t) => {

@@ -92,6 +92,8 @@ test.serial(
     await access.deleteUser(user.name);
     await publish('front', ['text'], { headers: { 'x-delay': 1 } });
     t.regex(String(await reasonsOf('slow')), /1 withheld/);
+    const { dependents } = await client.admin().dependents('topic', 'amqp');
+    t.like(dependents, [{ kind: 'amqp queue', name: 'slow (delayed exchange)', unconsumed: 1 }]);
     await access.assign('admin', { type: 'exchange', name: 'slow' });
     t.deepEqual(await take('late', 1), ['text']);
   },
