@@ -43,11 +43,12 @@ export function authorizeName(
   });
 }
 
-/** Whether the client may read the name, and only the user who has mapped it to its topic lacks a right. */
-export const awaitsMapping = (security: Security, principal: Principal, name: string, holder: Holder): boolean =>
-  holder.isMapped &&
-  denyMapping(security, security.topic(holder.topicName ?? ''), 'publish', { type: 'mqtt', name }) !== null &&
-  denyIndirect(security, principal, rightsOn('read', name, holder)) === null;
+/** Whether a delivery waits for others: the topic is write-only, or only the user who has mapped the name lacks a right. */
+export const isWithheld = (security: Security, principal: Principal, name: string, holder: Holder): boolean =>
+  denyIndirect(security, undefined, [onTopic('read', holder.topicName, true)]) !== null ||
+  (holder.isMapped &&
+    denyMapping(security, security.topic(holder.topicName ?? ''), 'publish', { type: 'mqtt', name }) !== null &&
+    denyIndirect(security, principal, rightsOn('read', name, holder)) === null);
 
 export function authorizePublish(
   security: Security,

@@ -11,7 +11,7 @@ import { tagHasSeveralIds, tagId, tagPrefix, tagQos, tagRetain } from '../../../
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
-import { authorizeName, awaitsMapping, type Holder, holderOf } from '../rights.ts';
+import { authorizeName, type Holder, holderOf, isWithheld } from '../rights.ts';
 import type { Environment } from './environment.ts';
 import { type Feed, NO_HEADERS, type Outgoing, type PacketSender } from './packet-sender.ts';
 import type { Sources } from './sources.ts';
@@ -51,8 +51,8 @@ export class SessionFeed implements Feed, Consumer {
   #allowed = '';
   #allowedTopic: TopicId | undefined;
   /**
-   * The messages of topics whose mapping's user lacks a right, with the name of the first. They stay leased, so that the
-   * session's other messages pass them, and return to their positions when the right is back.
+   * The messages of topics that are write-only or whose mapping's user lacks a right, with the name of the first. They stay
+   * leased, so that the session's other messages pass them, and return to their positions when the right is back.
    */
   #withheld: Map<TopicId, { readonly name: string; readonly positions: number[] }> | null = null;
   #withheldTimer: Timer | null = null;
@@ -124,8 +124,7 @@ export class SessionFeed implements Feed, Consumer {
     const { topic, headers } = message;
     if (
       tagQos(tag) > 0 &&
-      (this.#withheld?.has(topic) ||
-        (!this.mayRead(name.text, topic, headers) && this.#awaitsMapping(name.text, topic)))
+      (this.#withheld?.has(topic) || (!this.mayRead(name.text, topic, headers) && this.#isWithheld(name.text, topic)))
     )
       return false;
     this.#offer(message, name, tag, -1, now);
@@ -237,16 +236,14 @@ export class SessionFeed implements Feed, Consumer {
     this.#queue?.settle({ first: position, last: position, action: 'release' }, this.owner);
   }
 
-  #awaitsMapping(name: string, topic: TopicId): boolean {
+  #isWithheld(name: string, topic: TopicId): boolean {
     const [holder] = this.#sources.holdersOf(topic, NO_HEADERS);
-    return awaitsMapping(this.#environment.security, this.#packetSender.principal, name, holder as Holder);
+    return isWithheld(this.#environment.security, this.#packetSender.principal, name, holder as Holder);
   }
 
   /** Returns true if any withheld messages have gone back to the queue. */
   #returnWithheld(isLeaving = false): boolean {
-    const due = [...(this.#withheld ?? [])].filter(
-      ([topic, { name }]) => isLeaving || !this.#awaitsMapping(name, topic),
-    );
+    const due = [...(this.#withheld ?? [])].filter(([topic, { name }]) => isLeaving || !this.#isWithheld(name, topic));
     for (const [topic, { positions }] of due) {
       this.#withheld?.delete(topic);
       for (const position of positions) this.#return(position);
@@ -263,9 +260,9 @@ export class SessionFeed implements Feed, Consumer {
     });
   }
 
-  /** Withholds a leased message that waits for the user of its mapping, and skips any other. */
+  /** Withholds a leased message that waits for its topic or its mapping, and skips any other. */
   #refuse(position: number, name: string | undefined, topic: TopicId | undefined): void {
-    if (position >= 0 && name !== undefined && topic !== undefined && this.#awaitsMapping(name, topic)) {
+    if (position >= 0 && name !== undefined && topic !== undefined && this.#isWithheld(name, topic)) {
       this.#withheld ??= new Map();
       if (!this.#withheld.has(topic)) this.#withheld.set(topic, { name, positions: [] });
       this.#withheld.get(topic)?.positions.push(position);

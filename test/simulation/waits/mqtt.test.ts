@@ -277,6 +277,18 @@ test('retained values that wait for Receive Maximum are withheld once their mapp
   t.is(client.take(), 'x');
 });
 
+test('messages of a write-only topic wait in their session until it can be read again', (t) => {
+  const user = world.addUser();
+  map(user);
+  const client = connect(user, {}, `${user}/#`);
+  world.setMode(user, 'write-only');
+  send(`${user}/a`, '12');
+  t.is(client.take(), '');
+  world.setMode(user, 'read-write');
+  send(`${user}/a`, '3');
+  t.is(client.take(), '123');
+});
+
 for (const moment of ['before', 'after'])
   test(`unacknowledged messages are not resent if they are denied ${moment} the reconnect`, (t) => {
     const user = world.addUser();
