@@ -27,8 +27,14 @@ import { headOf, Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import { deliveriesLeft, NO_SLICES, nextDeliveryAt } from './rate-window.ts';
 import { deadShelf, firstOf } from './shelves.ts';
-import { type LeasedSuspect, postponedLeases } from './suspects.ts';
-import { DeliveryWindow, type IndexChange, NOT_BEGUN, type Slot } from './window.ts';
+import {
+  DeliveryWindow,
+  type IndexChange,
+  type LeasedSuspect,
+  NOT_BEGUN,
+  postponedLeases,
+  type Slot,
+} from './window.ts';
 
 export interface QueueEnvironment {
   /** Unix ms. It does not advance between the routing of a message and the first attempt to deliver it. */

@@ -9,16 +9,9 @@
 import type { RecordOrigin } from '../../model/plugins.ts';
 import type { Consumer } from './consumer.ts';
 import type { Queue } from './queue.ts';
-import type { Slot } from './window.ts';
+import { type LeasedSuspect, postponedLeases, type Slot } from './window.ts';
 
 export type Client = Pick<Consumer, 'owner' | 'holder'>;
-
-export interface LeasedSuspect {
-  readonly slot: Slot;
-  readonly quietMs: number;
-  /** The end of its quiet time, in Unix ms. */
-  readonly until: number;
-}
 
 /** The quiet time is limited, or one crash could make the long jobs of a worker run one after the other. */
 const QUIET_MS = { perLostLease: 10_000, max: 60_000 };
@@ -27,8 +20,6 @@ export const PAUSE_MS = 500;
 
 /** The holders whose connections are open, of those that have timed leases. */
 export const connectedHolders = new WeakSet<RecordOrigin>();
-/** By slot: the lease that a RocketMQ consumer has renewed in order to retry the message later, so it does not work on it. */
-export const postponedLeases = new WeakMap<Slot, number>();
 
 export const isSuspect = (queue: Queue, { entry, deliveries, stalls }: Slot): boolean =>
   stalls > 0 && queue.isLastDelivery({ entry, deliveries: deliveries + 1 });

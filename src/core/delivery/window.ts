@@ -64,6 +64,17 @@ export interface Slot {
   name?: string;
 }
 
+/** See suspects.ts. */
+export interface LeasedSuspect {
+  readonly slot: Slot;
+  readonly quietMs: number;
+  /** The end of its quiet time, in Unix ms. */
+  readonly until: number;
+}
+
+/** By slot: the lease that a RocketMQ consumer has renewed in order to retry the message later, so it does not work on it. */
+export const postponedLeases = new WeakMap<Slot, number>();
+
 /** The worker reports when a handler begins, and has not done so for this lease. */
 export const NOT_BEGUN = -1;
 
