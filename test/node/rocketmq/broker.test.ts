@@ -279,17 +279,22 @@ test('a popped message reappears after its invisible time, and only its newest h
 });
 
 for (const hasCrashed of [true, false])
-  test(`after ${hasCrashed ? 'a crash' : 'a timeout'}, a consumer pops ${hasCrashed ? 'one last attempt at a time' : 'all last attempts'} from all queues`, async (t) => {
-    const topic = `suspects-${hasCrashed}`;
-    await create(topic);
-    await wire.request(200, {}, { groupName: topic, retryMaxTimes: 1 });
-    for (const queueId of [0, 1]) await wire.send(topic, 'work', {}, { e: queueId });
-    const [first, next] = [await open(), await open()];
-    for (const queueId of [0, 1]) await first.pop(topic, { queueId, invisibleTime: 2_000 });
-    if (hasCrashed) first.socket.destroy();
-    t.deepEqual(bodiesOf(await next.pop(topic)), ['work']);
-    t.deepEqual(bodiesOf(await next.pop(topic)), hasCrashed ? [] : ['work']);
-  });
+  test.serial(
+    `after ${hasCrashed ? 'a crash' : 'a timeout'}, a consumer pops ${hasCrashed ? 'one last attempt at a time' : 'all last attempts'} from all queues`,
+    async (t) => {
+      const topic = `suspects-${hasCrashed}`;
+      await create(topic);
+      await wire.request(200, {}, { groupName: topic, retryMaxTimes: 1 });
+      for (const queueId of [0, 1]) await wire.send(topic, 'work', {}, { e: queueId });
+      const [first, next] = [await open(), await open()];
+      for (const queueId of [0, 1]) await first.pop(topic, { queueId, invisibleTime: 2_000 });
+      if (hasCrashed) first.socket.destroy();
+      // A pop ends empty while the other lease of the same address lasts.
+      const popFirst = async () => bodiesOf(await next.pop(topic, { queueId: 0 }));
+      t.deepEqual(await until(popFirst, { accept: (bodies) => bodies.length > 0 }), ['work']);
+      t.deepEqual(bodiesOf(await next.pop(topic, { queueId: 1 })), hasCrashed ? [] : ['work']);
+    },
+  );
 
 test('members learn of changes, and lock queues exclusively', async (t) => {
   const [a, b] = [await open(), await open()];
