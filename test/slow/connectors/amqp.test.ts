@@ -205,22 +205,26 @@ test.serial(
   },
 );
 
-test.serial('a message that is too large for a dead letter is rejected, and holds back no other', async (t) => {
+test.serial('a message that is too large for a dead letter waits in its queue until the topic takes it', async (t) => {
   const { url, control } = rabbitmq as NonNullable<typeof rabbitmq>;
   await control('eval', 'persistent_term:put(max_message_size, 134217728).');
-  const { client, channel, status } = await startShovels(t, url, {
+  const { admin, client, channel, status } = await startShovels(t, url, {
     in: { from: { amqp: { url, queue: 'large' } }, to: { topic: 'large' }, backoff: '100ms' },
   });
-  await channel.assertQueue('rejected');
-  await channel.assertQueue('large', { deadLetterExchange: '', deadLetterRoutingKey: 'rejected' });
-  for (const size of [1, 17e6, 2, 120e6, 3]) channel.sendToQueue('large', Buffer.alloc(size));
+  await channel.assertQueue('large', { arguments: { 'x-queue-type': 'quorum', 'x-delivery-limit': 2 } });
+  for (const size of [1, 17e6]) channel.sendToQueue('large', Buffer.alloc(size));
+  await status('in', (now) => JSON.stringify(now).includes('17000000 bytes is too large'));
+  channel.sendToQueue('large', Buffer.alloc(2));
+  await until(async () => (await channel.checkQueue('large')).messageCount === 2);
+  t.like(await channel.checkQueue('large'), { consumerCount: 0 });
+  await admin.alterTopic('large', { settings: { batchBytesMax: 18e6 } });
+  await admin.pauseConnector('in');
+  await admin.resumeConnector('in');
   const stored = await readUntil(client, 'large', ({ length }) => length === 3);
   t.deepEqual(
     stored.map(({ value }) => value?.length),
-    [1, 2, 3],
+    [1, 17e6, 2],
   );
-  await until(async () => (await channel.checkQueue('rejected')).messageCount === 2);
-  t.like(await status('in', ({ written }) => written === 3), { deadLetters: 2, nodes: [{ restarts: 0 }] });
 });
 
 test.serial('a shovel logs in over TLS, and reports a certificate that it does not trust', async (t) => {

@@ -16,6 +16,7 @@ import {
   type SourceContext,
 } from '../../kind.ts';
 import { Intake, messageBytesMax } from '../brokers/intake.ts';
+import { Lifetime } from '../brokers/lifetime.ts';
 import { checkConnection, connectionOptions } from '../brokers/options.ts';
 import { checkAmqpUrl, connectAmqp, shortName } from './connection.ts';
 import { StreamPosition } from './stream-position.ts';
@@ -37,12 +38,24 @@ export const amqpSource = defineSource({
         `topic ${context.topic} drops messages that match no queue; store them in another, and add a connector to amqp`,
       );
     // AMQP cannot ask for a queue's type, but a queue that is no stream refuses or ignores an offset.
-    await consume(options, context, true).catch((error) => {
-      if (!String(error?.message).includes('x-stream-offset')) throw error;
-      return consume(options, context, false);
-    });
+    await consume(options, context, true)
+      .catch((error) => {
+        if (!String(error?.message).includes('x-stream-offset')) throw error;
+        return consume(options, context, false);
+      })
+      .catch((error) => {
+        if (!(error instanceof Obstacle)) throw error;
+        context.direct.stall(error.message);
+        return new Lifetime().until(context.signal);
+      });
   },
 });
+
+/**
+ * A message that cannot be stored. The shovel hands it back and stays disconnected, because a quorum queue drops a message
+ * that has been delivered too often, and RabbitMQ closes a channel that holds one for too long.
+ */
+class Obstacle extends Error {}
 
 async function consume(
   options: OptionsOf<typeof OPTIONS>,
@@ -55,14 +68,22 @@ async function consume(
   const { channel, lifetime } = connection;
   let position: StreamPosition | undefined;
   const intake = new Intake<Message>(context, lifetime, (messages, unstored) => {
-    // A rejected message goes to its queue's dead-letter exchange. A stream keeps it anyway.
-    const rejected = unstored.filter(
+    // A stream keeps a message after its acknowledgement.
+    const obstacle = unstored.find(
       ({ properties }) => !mayBeStream || properties.headers?.['x-stream-offset'] === undefined,
     );
-    for (const message of rejected) channel.reject(message, false);
-    const last = messages.findLast((message) => !rejected.includes(message));
-    if (last !== undefined) channel.ack(last, true);
-    position?.stored(messages.at(-1) as Message);
+    if (obstacle === undefined) {
+      channel.ack(messages.at(-1) as Message, true);
+      position?.stored(messages.at(-1) as Message);
+      return;
+    }
+    for (const message of messages) if (!unstored.includes(message)) channel.ack(message);
+    intake.close();
+    lifetime.end(
+      new Obstacle(
+        `a message of ${connection.headerOf(obstacle).size} bytes is too large for its topic and for a dead letter, and waits in queue ${queue} of the other broker; raise the topic's batchBytesMax or remove the message there, and pause and resume the connector`,
+      ),
+    );
   });
   const receive = (message: Message | null): void => {
     if (message === null) lifetime.end(new Error(`the broker cancelled the consumer; queue ${queue} may be deleted`));
