@@ -12,6 +12,7 @@ import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasAnchor } from '../consistency/anchors.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
+import { bypassOf, LOADING } from '../interceptors.ts';
 import { type Fetched, isOutOfRange, type Source, type SourcePartition } from '../kafka/source.ts';
 import { appendRange, lastAnchorOf, trimTo } from '../local-log.ts';
 
@@ -71,11 +72,18 @@ export class PartitionCopy {
     return { ...found, topic: this.topic.name, partition: this.index, since: Math.round(context.now() - ageOf(found)) };
   }
 
+  /** A source of 0.6.0 reports no interceptors. Its copies go on, because a standby is upgraded before its source. */
+  get #bypass(): string | null {
+    const { name, origin } = this.topic;
+    if (origin !== undefined && origin.interceptors === undefined) return null;
+    return bypassOf(this.#host, name, origin?.interceptors);
+  }
+
   get #stopKey(): string {
     return mirrorKeys.stop(this.#mirror, this.topic.id, this.index);
   }
 
-  fail(cause: 'source' | 'storage' | 'schemas', message: string): void {
+  fail(cause: 'source' | 'storage' | 'schemas' | 'conflict', message: string): void {
     const now = this.#host.context.monotonic();
     this.#failure = { since: this.#failure?.since ?? now, cause, message };
     this.#notBefore = now + this.#retryMs;
@@ -164,6 +172,8 @@ export class PartitionCopy {
       return yield* this.#stop('diverged', `the source has other records than the copy before offset ${local.end}`);
     this.#isChecked ||= bytes.length > 0;
     if (next > local.end) {
+      const bypass = this.#bypass;
+      if (bypass !== null) return this.fail(bypass === LOADING ? 'storage' : 'conflict', bypass);
       assert(this.#isChecked || local.anchor === null, 'a copy must find its last batch at the source before it grows');
       assert(bytes.length > 0 || next === this.#skipTo, 'a copy skips only the offsets that the source has deleted');
       local.end = next;

@@ -66,6 +66,7 @@ export function withFacts(step: Follow, facts: TopicFacts, copy: Topic | undefin
       firstIds: firstIdsOf(facts),
       followed,
       consumers,
+      ...(facts.interceptors && { interceptors: facts.interceptors }),
       ...(settings.engine === 'memory' && { isInMemory: true }),
     },
     ...(mappedBy && { mappedBy }),

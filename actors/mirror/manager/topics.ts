@@ -11,6 +11,7 @@ import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import { namesOf } from '../../../src/model/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
+import { bypassOf } from '../interceptors.ts';
 import { kafkaIdOf, type SourceSettings, sourceSettings } from '../kafka/administration.ts';
 import { isSameTopic, type Source, type SourceTopic } from '../kafka/source.ts';
 import { hasOwnCommits } from './groups.ts';
@@ -130,7 +131,7 @@ function planTopic(
   plan.isCallboard ||= given.isCallboard;
   if (facts) plan.facts.push(facts);
   for (const note of given.notes) if (!isMoot(given.noted.get(note))) plan.notes.push(`topic ${name}: ${note}`);
-  const bypass = bypassOf(host, name, facts);
+  const bypass = bypassOf(host, name, facts?.interceptors);
   if (topic === undefined && bypass !== null) problem('conflict', bypass);
   else if (topic === undefined) plan.follows.push(step);
   else if (state === 'copying') {
@@ -174,15 +175,6 @@ function planTopic(
         `a topic of the same name exists here${mirror.reverses ? ', and the source was not promoted from it' : ''}`,
       );
   }
-}
-
-/** Copied records pass no interceptor here, so a plugin of the same name must have seen them at the source. */
-function bypassOf({ init }: MirrorHost, topic: string, facts: TopicFacts | undefined): string | null {
-  const guards = init.requests.plugins?.guardsOf([topic]);
-  if (guards === null) return 'the plugins that may intercept it are still being loaded';
-  const plugin = guards?.find(({ name }) => !facts?.interceptors?.includes(name))?.name;
-  if (plugin === undefined) return null;
-  return `copying it bypasses the interceptor of plugin ${plugin}, which the source does not report; run the plugin there too, disable it here, or give it guardMoves: false`;
 }
 
 const hasSettings = (topic: Topic, settings: Partial<TopicSettings>): boolean =>

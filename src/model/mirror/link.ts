@@ -130,6 +130,8 @@ export interface TopicOrigin {
   readonly followed: readonly string[];
   /** The groups of the source's plugins that read the topic. The same plugins here wait for the promotion. */
   readonly consumers?: readonly string[];
+  /** The plugins that intercept the topic at the source. A source of 0.6.0 does not report them. */
+  readonly interceptors?: readonly string[];
   /** The source keeps the topic only in memory, so nothing durable rests on its records. */
   readonly isInMemory?: boolean;
   /** Set by the promotion: where the copied records end in each partition. */

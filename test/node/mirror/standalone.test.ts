@@ -434,3 +434,19 @@ test('a mirror copies an intercepted topic only if the source has the same inter
   await mirror('guarded', { topics: ['guarded.seen'] });
   t.like(await contentsOf(own.client, 'guarded.seen'), [{ value: 'a' }]);
 });
+
+test('a copy waits while only this side has an interceptor for its topic', async (t) => {
+  const [source, standby] = [await site(intercepting('cards')), await site(intercepting('cards'))];
+  t.teardown(() => Promise.all([standby.stop(), source.stop()]));
+  for (const { admin } of [source, standby]) await admin.changePlugin('pass', 'disable');
+  await source.send('cards', 'before');
+  await standby.mirrors.create('cards', { from: source.from });
+  await caughtUp(standby.client, 'cards');
+  await standby.admin.changePlugin('pass', 'enable');
+  await source.send('cards', 'after');
+  t.regex((await problemOf(standby.client, 'cards', 'conflict')).message, /bypasses the interceptor of plugin pass/);
+  t.deepEqual(await recordsIn(standby.client, 'cards'), ['0:before']);
+  await t.throwsAsync(standby.mirrors.promote('cards', { idleMs: 0 }), { message: /cards cannot catch up/ });
+  await source.admin.changePlugin('pass', 'enable');
+  await until(async () => (await recordsIn(standby.client, 'cards')).length === 2, { timeoutMs: 20_000 });
+});
