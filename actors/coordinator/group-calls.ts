@@ -81,6 +81,8 @@ export interface GroupRules extends WithMetadata {
   readonly initialRebalanceMs: number;
   /** How long unused committed offsets are kept. */
   readonly offsetRetentionMs: number;
+  /** A user has chosen that time. Otherwise a group that is not Kafka's stays, because messages may arrive for it later. */
+  readonly expiresAllGroups: boolean;
   readonly migration: Migration;
   /** Defaults and limits for the timeouts of KIP-848 members. */
   readonly groupBounds: GroupBounds;
@@ -390,7 +392,7 @@ export class GroupCalls {
         asked.add(key);
         return true;
       });
-    if (undecided.size > 0) this.#expireIfRead([...undecided], [...asked]);
+    if (undecided.size > 0 && this.#rules.expiresAllGroups) this.#expireIfRead([...undecided], [...asked]);
     if (step.length < GROUPS_PER_EXPIRY_STEP) this.#unscanned = null;
     return this.#unscanned !== null;
   }

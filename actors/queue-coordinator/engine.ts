@@ -54,8 +54,9 @@ import { Keeper } from './undo/keeper.ts';
 
 export interface QueueCoordinatorInit extends ExtensionInit {
   readonly codec: StateCodec;
-  /** How long the queues of an unused POP group are kept. It can change at run time. */
+  /** How long the queues of an unused POP group are kept, if they expire at all. Both can change at run time. */
   readonly offsetRetentionMs: number;
+  readonly expiresAllGroups: boolean;
   /** Absent on a standalone node. */
   readonly cluster?: { readonly failureTimeoutMs: number };
   /** These are shared by the coordinators of a shard. */

@@ -1,6 +1,7 @@
 /**
- * Deletes the queues of RocketMQ's POP and gRPC groups once they have been unused for `groups.offsetRetentionMs`, as the
- * group coordinator does with committed offsets. A queue stays while its partition stores messages that it has not finished.
+ * Deletes the queues of RocketMQ's POP and gRPC groups once they have been unused for `groups.offsetRetentionMs`, if a user
+ * has set that, as the group coordinator does with committed offsets. A queue stays while its partition stores messages that
+ * it has not finished.
  *
  * A scan that finds a queue unused logs the time, and the next use clears it. A group's queues in one topic are spread over
  * the coordinators and expire together, so a coordinator first asks all of them whether the group is still in use.
@@ -109,6 +110,7 @@ export class PopExpiry {
     const { metadata, topics } = this.#engine.client;
     const { name, topic } = groupOf(queue);
     return (
+      !this.#engine.init.expiresAllGroups ||
       !supports(metadata.cluster, 'popExpiry') ||
       queue.isDormant ||
       topics.get(topic)?.mirror?.state === 'copying' ||

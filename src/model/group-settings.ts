@@ -66,3 +66,6 @@ export function checkChange(
 
 /** The session timeouts that members of classic groups may request. */
 export const CLASSIC_SESSION_MS = { min: 6_000, max: 1_800_000 } as const;
+
+/** What `groups.offsetRetentionMs: auto` stands for, as in Kafka. */
+export const OFFSET_RETENTION_MS = 7 * 86_400_000;

@@ -91,6 +91,8 @@ export interface Synced {
 export interface KafkaCommit extends InGeneration {
   /** Other commits without a member are refused while the group has RocketMQ consumers. */
   readonly isRocketmq?: true;
+  /** A Kafka client sent it, and not the broker for a mirror or an undo. */
+  readonly isKafka?: true;
   readonly offsets: readonly {
     readonly topic: TopicId;
     readonly partition: PartitionIndex;

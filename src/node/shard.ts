@@ -29,6 +29,7 @@ import { refusalRowsFor, ShardRefusals } from '../model/activity/refusals.ts';
 import { detailedUsesFor, ShardActivity } from '../model/activity/shard-activity.ts';
 import { appOfTopic, findApp } from '../model/app.ts';
 import { CERTIFICATE_SETTINGS } from '../model/certificates.ts';
+import { OFFSET_RETENTION_MS } from '../model/group-settings.ts';
 import { HeapAccount, type HeapPlan } from '../model/heap-account.ts';
 import { type HostPort, parseHostPort } from '../model/host-port.ts';
 import type { Epoch, Timestamp } from '../model/ids.ts';
@@ -95,7 +96,9 @@ const liveInitOf = (settings: Settings, accepting: number) => ({
   autoCreate: settings['topics.autoCreate'],
   autoRebalance: settings['cluster.autoRebalance'],
   initialRebalanceMs: settings['groups.initialRebalanceMs'],
-  offsetRetentionMs: settings['groups.offsetRetentionMs'],
+  offsetRetentionMs:
+    settings['groups.offsetRetentionMs'] === 'auto' ? OFFSET_RETENTION_MS : settings['groups.offsetRetentionMs'],
+  expiresAllGroups: settings['groups.offsetRetentionMs'] !== 'auto',
   migration: settings['groups.migration'],
   transactionMsMax: settings['transactions.timeoutMsMax'],
   transactionalIdMs: settings['transactions.idRetentionMs'],

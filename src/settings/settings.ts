@@ -32,6 +32,7 @@ import {
   bytes,
   integer,
   oneOf,
+  type Parser,
   type Rule,
   ratio,
   type SettingsOf,
@@ -82,7 +83,10 @@ function normalize(given: unknown, like: unknown): unknown {
 
 /** Accepted range of consumer session timeouts. */
 const SESSION_MS = time(1_000, 1_800_000);
-const KEEP_MS = time(0, 30 * 86_400_000);
+const orAuto = ({ allowed, parse }: Parser<number>): Parser<number | 'auto'> => ({
+  allowed: `auto, or ${allowed}`,
+  parse: (given) => (given === 'auto' ? given : parse(given)),
+});
 const HEARTBEAT_MS = time(100, 1_800_000);
 
 /** All settings. The key `native.port` gives the variable CALLBOARD_NATIVE_PORT and the flag --native-port. */
@@ -196,13 +200,13 @@ export const rules = {
     GROUP_BOUNDS.heartbeatMs.most,
   ),
   'groups.offsetRetentionMs': setting(
-    'How long committed offsets are kept once their group is empty or no longer subscribes to the topic. A group of the JavaScript client or of RocketMQ keeps them while it has unread messages.',
-    time(1_000, Number.MAX_SAFE_INTEGER),
-    604_800_000,
+    "How long committed offsets are kept once their group is empty or no longer subscribes to the topic. With auto, Kafka's groups keep them for a week, and other groups until they are deleted. With a time, those others also lose them, unless they have unread messages.",
+    orAuto(time(1_000, Number.MAX_SAFE_INTEGER)),
+    'auto',
   ),
-  'undo.keepMs': setting<number | 'auto'>(
+  'undo.keepMs': setting(
     'How long a deletion, a purge, a reset or a shortened retention can be undone; 0 makes them final. With auto it is a day.',
-    { allowed: `auto, or ${KEEP_MS.allowed}`, parse: (given) => (given === 'auto' ? given : KEEP_MS.parse(given)) },
+    orAuto(time(0, 30 * 86_400_000)),
     'auto',
   ),
   'transactions.timeoutMsMax': setting(

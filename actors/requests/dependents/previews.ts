@@ -22,7 +22,7 @@ import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
 import { Survey } from './survey.ts';
 
 const EXPIRING_OFFSETS =
-  'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages, unless they are groups of the JavaScript client or of RocketMQ with unread messages. They are not counted; see "callboard group list".';
+  'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages, unless they have unread messages and are not Kafka groups. With auto, only Kafka groups lose them. They are not counted; see "callboard group list".';
 
 export function previewCall(context: RequestContext, request: PreviewRequest, done: Done): void {
   if (!supports(context.metadata.cluster, 'previews')) refuse(done, notSupported('previews'));

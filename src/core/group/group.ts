@@ -122,7 +122,7 @@ export class Group {
   #topics = NO_TOPICS;
   #assignmentBytes = 0;
   #nativeTopics: Map<TopicId, number> | null = null;
-  #isRocketmq = false;
+  #isKafka = false;
 
   constructor(name: string) {
     this.name = name;
@@ -182,9 +182,12 @@ export class Group {
     return this.#nativeTopics;
   }
 
-  /** A RocketMQ client has committed an offset, and no Kafka or JavaScript client has joined the group since. */
-  get isRocketmq(): boolean {
-    return this.#isRocketmq;
+  /**
+   * A Kafka client has created the group or joined it while it was empty, and no JavaScript or RocketMQ client has used it
+   * since. False if the client is unknown, as for offsets that a mirror, a restore or an undo has stored.
+   */
+  get isKafka(): boolean {
+    return this.#isKafka;
   }
 
   /** Subscribed topic names, including topics that do not exist. */
@@ -261,7 +264,7 @@ export class Group {
         this.#step(record);
         break;
       case 'offsets':
-        if (record.isRocketmq) this.#isRocketmq = true;
+        this.#isKafka = record.isKafka ?? this.#isKafka;
         for (const entry of record.offsets) {
           this.#commit(entry);
           if (record.overtakes !== undefined) this.pending.overtake(entry, record.overtakes);
@@ -302,7 +305,7 @@ export class Group {
         this.#kind = record.kind;
         this.#forgotten = record.forgotten ?? NONE_FORGOTTEN;
         if (record.nativeTopics !== undefined) this.#nativeTopics = new Map(record.nativeTopics);
-        this.#isRocketmq = record.isRocketmq === true;
+        this.#isKafka = record.isKafka ?? this.#isKafka;
         break;
       case 'deleted':
         assert(this.#membership.members.size === 0, `group ${this.name} is deleted with members`);
@@ -331,7 +334,7 @@ export class Group {
     if (this.#emptiedAt !== null) yield { group, type: 'emptied', at: this.#emptiedAt };
     const forgotten = this.#forgotten.length > 0 && { forgotten: this.#forgotten };
     const native = this.#nativeTopics !== null && { nativeTopics: [...this.#nativeTopics] };
-    const optional = { ...forgotten, ...native, ...(this.#isRocketmq && { isRocketmq: true as const }) };
+    const optional = { ...forgotten, ...native, isKafka: this.#isKafka };
     yield { group, type: 'group', epoch: this.#epoch, stale: this.#stale, kind: this.#kind, ...optional };
   }
 
@@ -352,7 +355,7 @@ export class Group {
     );
     this.#kind = 'classic';
     this.#nativeTopics = null;
-    this.#isRocketmq = false;
+    this.#isKafka = true;
     this.#generation = new Generation(record);
     this.#epoch = Math.max(this.#epoch, record.generation);
     this.#emptiedAt = null;
@@ -368,9 +371,9 @@ export class Group {
     this.#kind = 'consumer';
     this.#generation = null;
     this.#emptiedAt = null;
-    this.#isRocketmq = false;
     if (isNative(subscription)) this.#nativeTopics ??= new Map();
     else if (this.#membership.members.size === 0) this.#nativeTopics = null;
+    this.#isKafka = this.#nativeTopics === null;
     const before = this.#membership.members.get(replaces ?? id);
     if (before === undefined || !sameAssignorInput(before.subscription, subscription)) this.#stale = true;
     if (before !== undefined && replaces === null) {

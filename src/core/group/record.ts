@@ -86,8 +86,8 @@ export type GroupRecord = { readonly group: string } & (
        * backwards, so it overtakes only lower ones. Earlier releases ignore this.
        */
       readonly overtakes?: 'all' | 'lower';
-      /** See `Group.isRocketmq`. Earlier releases ignore it. */
-      readonly isRocketmq?: true;
+      /** Present if the commit changes `Group.isKafka`. Earlier releases ignore it. */
+      readonly isKafka?: boolean;
     }
   /** Offsets that take effect if the producer's transaction commits, unless a later write overtakes them. */
   | {
@@ -141,9 +141,9 @@ export type GroupRecord = { readonly group: string } & (
       readonly stale: boolean;
       readonly kind: GroupKind;
       readonly forgotten?: readonly TopicId[];
-      /** See `Group.nativeTopics` and `Group.isRocketmq`. Earlier releases ignore both. */
+      /** See `Group.nativeTopics` and `Group.isKafka`. Earlier releases ignore both. */
       readonly nativeTopics?: readonly (readonly [id: TopicId, partitions: number])[];
-      readonly isRocketmq?: true;
+      readonly isKafka?: boolean;
     }
 );
 /**

@@ -3,6 +3,7 @@ import { mock } from 'node:test';
 import anyTest from 'ava';
 import { ClusterState } from '../../../src/model/metadata/cluster.ts';
 import { bodiesOf } from '../../support/rocketmq-wire.ts';
+import { scanAfterAMonth, unsetOffsetRetention } from '../../support/waits/group-expiry.ts';
 import { advance, call, cluster, createTopic, RemotingClient } from '../../support/waits/rocketmq-cluster.ts';
 
 const test = anyTest.serial;
@@ -88,4 +89,11 @@ test('an idle group keeps its offsets and all its queues for as long as it has u
   call({ call: 'alterTopic', name: 'behind', settings: { retentionMs: 1 } });
   advance(4 * RETENTION_MS);
   t.deepEqual(positionsOf('behind'), [0, 0]);
+});
+
+test('without a chosen retention, a group that has finished everything keeps its queues', (t) => {
+  unsetOffsetRetention();
+  popped('monthly').connection.close();
+  scanAfterAMonth();
+  t.is(queuesOf('monthly'), 4);
 });

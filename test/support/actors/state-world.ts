@@ -218,6 +218,7 @@ export class StateWorld {
             memoryEpoch: id(1),
             initialRebalanceMs: 500,
             offsetRetentionMs: RETENTION_MS,
+            expiresAllGroups: true,
             migration: 'bidirectional',
             groupBounds: GROUP_BOUNDS,
             startedAt,

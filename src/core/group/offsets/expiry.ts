@@ -1,8 +1,7 @@
 /**
  * Expires committed offsets (KIP-211), and deletes groups that have neither members nor offsets. Retention counts from
  * the commit or from when the group was found empty, whichever is later. In a group with members, only offsets of
- * unsubscribed topics expire. A group of the JavaScript client or of RocketMQ keeps its offsets while it has unread
- * messages that are stored.
+ * unsubscribed topics expire. Only Kafka's groups and those of components expire with unread messages.
  */
 
 import type { Component } from '../../../model/components.ts';
@@ -19,7 +18,7 @@ const PARTITIONS_PER_RECORD_MAX = 5_000;
 /**
  * @param at Unix time in ms.
  * @param owner the component that was declared for the group, whose offsets last as long as it needs them.
- * @param mayHaveUnread whether the partition of an expired offset may store messages from that offset on.
+ * @param mayHaveUnread whether the group would skip messages in a partition if it lost its expired offset there.
  */
 export function* expire(
   groups: Groups,
@@ -47,7 +46,7 @@ export function* expire(
       )
         old.push(key);
   // Each is asked about, so that the caller learns of all partitions at once.
-  if ((group.nativeTopics !== null || group.isRocketmq) && old.filter(mayHaveUnread).length > 0) return null;
+  if (!group.isKafka && owner === undefined && old.filter(mayHaveUnread).length > 0) return null;
   for (let from = 0; from < old.length; from += PARTITIONS_PER_RECORD_MAX)
     yield {
       group: group.name,

@@ -57,8 +57,10 @@ function decideOffsets(groups: Groups, topics: Topics, request: KafkaCommit, at:
     return { topic, partition };
   });
   const record = offsetsRecord(request.group, entries, group?.pending.overtaking('all'));
-  const marksGroup = request.isRocketmq && !group?.isRocketmq && record?.type === 'offsets';
-  return ok({ record: marksGroup ? { ...record, isRocketmq: true } : record, parts });
+  // Kafka's tools also reset the groups of other clients, so a commit makes only a new group Kafka's.
+  const isKafka = group === undefined ? request.isKafka === true : group.isKafka && !request.isRocketmq;
+  const marksGroup = record?.type === 'offsets' && isKafka !== (group?.isKafka ?? false);
+  return ok({ record: marksGroup ? { ...record, isKafka } : record, parts });
 }
 
 /**

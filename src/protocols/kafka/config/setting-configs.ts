@@ -1,5 +1,6 @@
 /** The broker configs and the logger that stand for live settings. A change applies to every node. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
+import { OFFSET_RETENTION_MS } from '../../../model/group-settings.ts';
 import type { SettingChange, SettingValue } from '../../../model/live-settings.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig, shown } from './configs.ts';
@@ -9,13 +10,15 @@ interface SettingConfig {
   readonly type?: number;
   /** The config counts this many milliseconds as one. */
   readonly unitMs?: number;
+  /** What the setting's value `auto` means for Kafka's clients. */
+  readonly autoMs?: number;
 }
 
 const { int, boolean, string } = configTypes;
 const CONFIGS = new Map<string, SettingConfig>([
   ['num.partitions', { key: 'topics.partitions' }],
   ['auto.create.topics.enable', { key: 'topics.autoCreate', type: boolean }],
-  ['offsets.retention.minutes', { key: 'groups.offsetRetentionMs', unitMs: 60_000 }],
+  ['offsets.retention.minutes', { key: 'groups.offsetRetentionMs', unitMs: 60_000, autoMs: OFFSET_RETENTION_MS }],
   ['group.initial.rebalance.delay.ms', { key: 'groups.initialRebalanceMs' }],
   ['group.consumer.migration.policy', { key: 'groups.migration', type: string }],
   ['group.consumer.session.timeout.ms', { key: 'groups.sessionMs' }],
@@ -32,12 +35,12 @@ const CONFIGS = new Map<string, SettingConfig>([
 export const settingConfigNames: readonly string[] = [...CONFIGS.keys()];
 
 export function showSettings(settings: readonly SettingValue[]): DescribedConfig[] {
-  return [...CONFIGS].flatMap(([name, { key, type = int, unitMs }]) => {
+  return [...CONFIGS].flatMap(([name, { key, type = int, unitMs, autoMs }]) => {
     const setting = settings.find((one) => one.key === key);
     if (setting === undefined) return [];
     const value = JSON.parse(setting.json);
     const source = setting.from === 'cluster' ? configSources.altered : configSources.node;
-    const text = String(unitMs === undefined ? value : Math.ceil(value / unitMs));
+    const text = String(unitMs === undefined ? value : Math.ceil((value === 'auto' ? autoMs : value) / unitMs));
     return [{ name, value: text, source, type, about: `The setting ${key}.` }];
   });
 }

@@ -16,7 +16,7 @@ export const serveOffsetCommit = service(offsetCommit, function* (request, peer,
   const committed =
     whole === null
       ? yield* ask<'commitOffsets'>({
-          ...{ call: 'commitOffsets', group, member, generation, offsets },
+          ...{ call: 'commitOffsets', group, member, generation, offsets, isKafka: true },
           ...instanceField(request.groupInstanceId),
         })
       : ({ ok: false, fault: whole } as const);

@@ -2,10 +2,12 @@
 import anyTest from 'ava';
 import { id } from '../../../../src/model/ids.ts';
 import type { Topic } from '../../../../src/model/topic.ts';
+import { scanAfterAMonth, unsetOffsetRetention } from '../../../support/waits/group-expiry.ts';
 import { advance, call, cluster, createTopic, RemotingClient } from '../../../support/waits/rocketmq-cluster.ts';
 
 const test = anyTest.serial;
 const RETENTION_MS = 4_000;
+const UPDATE_OFFSET = 15;
 
 const changes = [{ key: 'groups.offsetRetentionMs', value: String(RETENTION_MS) }];
 call({ call: 'alterSettings', changes, validateOnly: false });
@@ -56,4 +58,20 @@ test('an added partition starts at its beginning, and one that the group found d
   call({ call: 'alterTopic', name: 'growing', partitions: 4, settings: {} });
   advance();
   t.deepEqual(['native', 'stock'].map(offsetsOf), [['0:0', '2:0', '3:0'], ['0:0']]);
+});
+
+test("without a chosen retention only Kafka's groups expire, also if the others have read everything", (t) => {
+  const topic = createTopic('quiet');
+  unsetOffsetRetention();
+  visit('monthly', topic, 0);
+  visit('subscribed', topic, 0, 'kafka');
+  new RemotingClient('pull').request(UPDATE_OFFSET, {
+    consumerGroup: 'pull',
+    topic: 'quiet',
+    queueId: 0,
+    commitOffset: 0,
+  })();
+  restartCoordinators();
+  scanAfterAMonth();
+  t.deepEqual(['monthly', 'pull', 'subscribed'].map(offsetsOf), [['0:0'], ['0:0'], []]);
 });

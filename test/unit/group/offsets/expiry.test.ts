@@ -3,6 +3,7 @@
 import test from 'ava';
 import type { Group } from '../../../../src/core/group/group.ts';
 import { expire } from '../../../../src/core/group/offsets/expiry.ts';
+import { commitKafkaOffsets } from '../../../../src/core/group/offsets/kafka-commits.ts';
 import { commit as decide } from '../../../../src/core/group/offsets/offsets.ts';
 import { topicOf } from '../../../../src/core/group/partition-sets.ts';
 import type { CommittedEntry } from '../../../../src/core/group/record.ts';
@@ -37,6 +38,35 @@ test('offsets of an empty group expire by commit time, and the group is deleted 
   t.deepEqual(left(world, 1_100), [2]);
   t.deepEqual(left(world, 1_799), [2]);
   t.is(left(world, 1_800), null);
+});
+
+test("only a group that is known to be Kafka's expires with unread messages, across a restart", (t) => {
+  const [kafka, rocketmq, undo] = [{ isKafka: true }, { isRocketmq: true }, {}];
+  function expiresAfter(...committers: object[]): boolean {
+    const world = made();
+    for (const [offset, committer] of committers.entries()) {
+      const request = { group: GROUP, member: '', generation: -1, ...committer };
+      const decision = commitKafkaOffsets(
+        world.groups,
+        world.topics,
+        {
+          ...request,
+          offsets: [{ topic: id(1), partition: id(0), offset: id(offset), metadata: '', leaderEpoch: -1 }],
+        },
+        { now: 0, at: 0 },
+      );
+      if (decision.ok && decision.value.record) world.carryOut([decision.value.record]);
+    }
+    const again = made();
+    again.carryOut([...world.groups.snapshot()]);
+    for (const at of [0, RETENTION_MS])
+      again.carryOut(expire(again.groups, again.topics, again.group as Group, at, RETENTION_MS));
+    return again.group === undefined;
+  }
+  t.true(expiresAfter(kafka));
+  t.true(expiresAfter(kafka, undo));
+  for (const other of [rocketmq, undo]) t.false(expiresAfter(other, kafka));
+  t.false(expiresAfter(kafka, rocketmq));
 });
 
 /** The topics in which the component's group still has offsets after two scans, of which the last is at `at`. */
