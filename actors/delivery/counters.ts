@@ -46,7 +46,7 @@ export const queueCounters = [
   {
     name: 'unfinished_messages_discarded',
     kind: 'counter',
-    help: 'Unfinished messages that were lost to retention, a damaged index, or the limits of a native queue or an MQTT session.',
+    help: 'Unfinished messages that were lost to retention, a damaged index, or the limits of a native queue, an MQTT session or the retained messages.',
   },
   { name: 'queue_records_relocated', kind: 'counter', help: 'Unconsumed records copied out of the way of retention.' },
   {

@@ -181,7 +181,7 @@ export interface InheritCommand {
 export const INHERIT_MS = 5_000;
 
 export interface Claimed {
-  /** Memory is short, so publishers without a share must claim too. Also in the answer to a {@link CatchUpCommand}. */
+  /** Memory or `mqtt.retainedMax` leaves little room, so publishers without a share must claim too. Also in the answer to a {@link CatchUpCommand}. */
   readonly wantsClaims?: true;
   /** In the order of the claims. */
   readonly refusals?: readonly (Fault | null)[];

@@ -4,6 +4,7 @@
  */
 import type { Allowance } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { ask, askPatiently } from './asking.ts';
@@ -31,11 +32,14 @@ export type Passed = (refusals: readonly (Fault | null)[]) => void;
 const WINDOW = 2_000;
 /** A long name counts as one more message for every so many characters, so the window bounds memory too. */
 const NAME_CHARS = 128;
+/** How long a gate relies on the store's word that there is room. Other gates may fill the store meanwhile. */
+const ROOM_MS = 1_000;
 
 export class RetainedGate {
   #published = 0;
   #confirmed = 0;
-  #claimsAll = false;
+  /** Until this monotonic time, a publisher without a share needs no claim. */
+  #hasRoomUntil = Number.NEGATIVE_INFINITY;
 
   /** May call back at once. */
   pass(
@@ -45,14 +49,16 @@ export class RetainedGate {
     done: Passed,
   ): void {
     const claim = (): void => {
-      if ((allowance === undefined && !this.#claimsAll) || claims.length === 0) done([]);
+      const hasRoom =
+        link.context.monotonic() < this.#hasRoomUntil || !supports(link.services.metadata.cluster, 'spilling');
+      if ((allowance === undefined && hasRoom) || claims.length === 0) done([]);
       else
         askPatiently(
           link,
           RETAINED_SCOPE,
           (): ClaimCommand => ({ op: 'retained', filters: [], allowance, claims }),
           (result: Result<Claimed>) => {
-            this.#heard(result);
+            this.#heard(link, result);
             done(result.ok ? (result.value.refusals ?? []) : claims.map(() => result.fault));
           },
         );
@@ -72,13 +78,13 @@ export class RetainedGate {
     else if (before - this.#confirmed < WINDOW) claim();
     else
       ask(link, RETAINED_SCOPE, { op: 'retained', filters: [] } satisfies CatchUpCommand, (result: Result<Claimed>) => {
-        this.#heard(result);
+        this.#heard(link, result);
         this.#confirmed = Math.max(this.#confirmed, before);
         claim();
       });
   }
 
-  #heard(result: Result<Claimed>): void {
-    if (result.ok) this.#claimsAll = result.value.wantsClaims === true;
+  #heard({ context }: PushConnection, result: Result<Claimed>): void {
+    if (result.ok) this.#hasRoomUntil = context.monotonic() + (result.value.wantsClaims ? 0 : ROOM_MS);
   }
 }

@@ -149,7 +149,7 @@ const COUNTERS: Readonly<Record<keyof QueueTotals, CounterName>> = {
 export class Engine implements QueueEnvironment, DispatchSource {
   readonly losses = new WeakMap<Queue, RecentLosses>();
   /** Those of all MQTT sessions, which are too many for a series each. */
-  readonly sessionLosses = new RecentLosses();
+  readonly mqttLosses = { sessions: new RecentLosses(), retained: new RecentLosses() };
   readonly client: BrokerClient;
   readonly features: StoredFeatures;
   readonly init: QueueCoordinatorInit;
@@ -279,7 +279,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   lose(queue: Queue, lost: IndexEntry | Piece, cause: 'expired' | 'overflow' | 'damage'): void {
     const { extension, ref, settings } = queue;
     if (extension === MQTT_EXTENSION) {
-      if (cause !== 'expired') this.loseFromSession(countAboveQos0(lost));
+      if (cause !== 'expired') this.loseFromMqtt('sessions', countAboveQos0(lost));
     } else if (cause === 'damage' || (extension === undefined && !isPopQueue(ref, settings))) {
       const losses = this.losses.get(queue) ?? new RecentLosses();
       this.losses.set(queue, losses);
@@ -287,8 +287,8 @@ export class Engine implements QueueEnvironment, DispatchSource {
     }
   }
 
-  loseFromSession(messages: number): void {
-    this.#addLosses(this.sessionLosses, messages);
+  loseFromMqtt(store: 'sessions' | 'retained', messages: number): void {
+    this.#addLosses(this.mqttLosses[store], messages);
   }
 
   #addLosses(losses: RecentLosses, messages: number): void {

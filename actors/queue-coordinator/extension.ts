@@ -200,8 +200,8 @@ export interface ExtensionHost<Entry = unknown> {
   propose(record: Entry, flushIntervalMs?: number): void;
   /** Packs the changes of queues for the log. Call it now and then while enqueuing many messages outside of routing. */
   checkpoint(): void;
-  /** Raises the alert for QoS 1 and 2 messages that an MQTT session had no room for. */
-  loseFromSession(messages: number): void;
+  /** Raises the alert for QoS 1 and 2 messages that an MQTT session had no room for, and for those that could not be retained. */
+  loseFromMqtt(store: 'sessions' | 'retained', messages: number): void;
   /** Calls back, in order, once all changes so far are committed. */
   whenCommitted(then: () => void): void;
   /** Like {@link whenCommitted}, but changes with `interval` durability need only be written. */

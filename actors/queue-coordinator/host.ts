@@ -46,7 +46,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     attribute: (user, bytes) => state.attribute(user, bytes),
     propose: (record, flushIntervalMs) => engine.propose({ type: 'extension', name, record }, flushIntervalMs),
     checkpoint: () => engine.checkpoint(),
-    loseFromSession: (messages) => engine.loseFromSession(messages),
+    loseFromMqtt: (store, messages) => engine.loseFromMqtt(store, messages),
     whenCommitted: (then) => engine.whenCommitted(then),
     whenLogged: (then) => engine.whenLogged(then),
     after: (ms, run) => client.after(ms, run),

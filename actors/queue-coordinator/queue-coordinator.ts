@@ -225,8 +225,10 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
       } else if (extension !== undefined)
         for (const sample of queueSamples(`${extension}:${ref.name}`, queue.report(0, []))) emit(...sample);
     }
-    const lostBySessions = this.#parts.engine.sessionLosses.at(this.#context.monotonic());
-    if (lostBySessions > 0) emit('queue_recent_discards', ['mqtt:sessions'], lostBySessions);
+    for (const [store, losses] of Object.entries(this.#parts.engine.mqttLosses)) {
+      const lost = losses.at(this.#context.monotonic());
+      if (lost > 0) emit('queue_recent_discards', [`mqtt:${store}`], lost);
+    }
     if (sessions.count === 0) return;
     // A shared counter would fall whenever a session ends, so there are only gauges.
     emit('queue_pending_messages', ['mqtt:sessions'], sessions.pending);

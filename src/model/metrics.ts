@@ -52,7 +52,7 @@ export const METRICS = {
   queue_parked_messages: gauge(['queue'], 'Messages that wait for an operator, or for a move that was refused.'),
   queue_recent_discards: gauge(
     ['queue'],
-    'Messages that a damaged index, or the limits of a native queue or an MQTT session, have discarded. Absent after an hour without any.',
+    'Messages that a damaged index, or the limits of a native queue, an MQTT session or the retained messages, have discarded. Absent after an hour without any.',
   ),
   queue_pending_messages: gauge(['queue'], 'Messages waiting for a delivery or a retry.'),
   queue_leased_messages: gauge(['queue'], 'Messages delivered and not settled yet.'),

@@ -73,7 +73,7 @@ export const mqttRules = {
     100_000,
   ),
   'mqtt.retainedMax': setting(
-    "Maximum retained messages. Further ones are delivered but not retained, except that a publish beyond its user's share is refused.",
+    'Maximum retained messages. At the limit, a retained message with a new name is refused.',
     integer(1, 100_000_000),
     1_000_000,
   ),

@@ -1,11 +1,11 @@
 /**
- * Counts retained messages against memory and the shares of their users. A record does not name its publisher and is
+ * Counts retained messages against memory, `mqtt.retainedMax` and the shares of their users. A record does not name its publisher and is
  * indexed only after its acknowledgement, so a publisher first claims the topic name. Claims are not logged.
  */
 
 import type { RetainedIndex } from '../../../src/core/routing/retained-index.ts';
 import type { Allowance } from '../../../src/model/access.ts';
-import type { Fault } from '../../../src/model/faults.ts';
+import { type Fault, fault } from '../../../src/model/faults.ts';
 import { Usage } from '../../../src/model/usage.ts';
 import type { Environment } from './environment.ts';
 
@@ -32,6 +32,8 @@ export class RetainedShares {
   readonly #index: RetainedIndex;
   readonly #claims = new Map<string, Claim>();
   readonly #counts = new Usage();
+  /** The names that are granted, but not in the index yet. */
+  #reserved = 0;
 
   constructor(environment: Environment, index: RetainedIndex) {
     this.#environment = environment;
@@ -41,6 +43,18 @@ export class RetainedShares {
   /** A name counts against the user who first retained a message under it. */
   userOf(name: string): string | undefined {
     return this.#index.get(name)?.user ?? this.#claims.get(name)?.user;
+  }
+
+  /** How many more names `mqtt.retainedMax` allows. */
+  get room(): number {
+    return this.#environment.options.retainedMax - this.#index.size - this.#reserved;
+  }
+
+  /** Returns a fault if the store has no room for this additional name. */
+  checkRoom(name: string): Fault | null {
+    if (this.room > 0 || this.isGranted(name)) return null;
+    const { retainedMax } = this.#environment.options;
+    return fault('QUEUE_FULL', `there are ${retainedMax} retained messages; delete some, or raise mqtt.retainedMax`);
   }
 
   /** Returns a fault if the user has no room for this additional name. */
@@ -57,7 +71,7 @@ export class RetainedShares {
     const known = this.#claims.get(name);
     const isNew = this.#index.get(name) === undefined && !this.isGranted(name);
     if (isNew && !isWill && host.budget.full) return host.refusal('another retained message');
-    const exceeded = isNew ? this.check(allowance, name) : null;
+    const exceeded = isNew ? (this.check(allowance, name) ?? this.checkRoom(name)) : null;
     if (exceeded !== null && !isWill) return exceeded;
     const claim: Claim = {
       user: exceeded === null ? (this.userOf(name) ?? allowance?.user) : undefined,
@@ -93,11 +107,17 @@ export class RetainedShares {
   /** Every change of the index or the claims goes through here. */
   recount(name: string, change: () => void): void {
     const before = this.userOf(name);
+    const wasReserved = this.#isReserved(name);
     change();
+    this.#reserved += Number(this.#isReserved(name)) - Number(wasReserved);
     const after = this.userOf(name);
     if (before === after) return;
     this.#count(before, name, -1);
     this.#count(after, name, 1);
+  }
+
+  #isReserved(name: string): boolean {
+    return this.isGranted(name) && this.#index.get(name) === undefined;
   }
 
   #count(user: string | undefined, name: string, sign: 1 | -1): void {

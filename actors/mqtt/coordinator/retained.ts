@@ -68,6 +68,8 @@ const QUEUE = { name: RETAINED_QUEUE, extension: MQTT_EXTENSION, scope: RETAINED
 const MOVE_RETRY_MS = 20;
 /** With less free memory, every publisher claims its names, so that it can be refused before the acknowledgement. */
 const CLAIMED_BELOW_BYTES = 2 * MIB;
+/** The same for the room that `mqtt.retainedMax` leaves. It covers the unclaimed names of 50 gates. */
+const CLAIMED_BELOW_NAMES = 100_000;
 /** For the messages that were acknowledged before their publishers learned of that, and for wills. */
 const UNCLAIMED_BYTES_MAX = 6 * MIB;
 const EXPIRED_PER_STEP = 2_000;
@@ -242,7 +244,7 @@ export class RetainedStore implements Consumer {
     if (!message.value?.length) this.succession.noteDeleted(name);
     if (!this.#unsaved.has(name) && this.#index.get(name) === undefined) {
       if (!message.value?.length) return;
-      const isFull = this.size + this.#unsaved.size >= options.retainedMax || this.#checkMemory(name) !== null;
+      const isFull = this.#shares.room <= this.#unsaved.size || this.#checkMemory(name) !== null;
       if (isFull || (allowance !== undefined && this.#shares.claim(allowance, name, 0) !== null)) {
         host.context.count('mqtt_retained_refused', 1);
         return;
@@ -293,8 +295,8 @@ export class RetainedStore implements Consumer {
   /** A successor of an earlier release would fail on a claim without an allowance. */
   get #shortage(): Pick<Claimed, 'wantsClaims'> {
     const { host, metadata } = this.#environment;
-    const isMemoryLow = host.budget.freeBytes < CLAIMED_BELOW_BYTES;
-    return isMemoryLow && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
+    const isShort = host.budget.freeBytes < CLAIMED_BELOW_BYTES || this.#shares.room < CLAIMED_BELOW_NAMES;
+    return isShort && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
   }
 
   #afterBacklog(answer: () => void): void {
@@ -448,7 +450,7 @@ export class RetainedStore implements Consumer {
   }
 
   #retain(message: StoredMessage, name: string, target: TopicId): boolean {
-    const { host, options, security } = this.#environment;
+    const { host, security } = this.#environment;
     const { topic, log, logOffset: offset, headers } = message;
     const current = this.#index.get(name);
     // A record that has waited long may have been copied to the relocation log. Its topic still decides who may read it.
@@ -457,17 +459,18 @@ export class RetainedStore implements Consumer {
     this.#unsaved.delete(name);
     const value = message.value?.length ? message.value : null; // [MQTT-3.3.1-6]
     if (value === null) this.succession.noteDeleted(name);
-    if (current === undefined && (value === null || this.size >= options.retainedMax)) {
-      if (value !== null) host.context.count('mqtt_retained_refused', 1);
-      return true;
-    }
+    if (current === undefined && value === null) return true;
     // Other protocols claim no name. Their records count against the user who mapped the topic.
     const claimant = this.#shares.userOf(name);
     const mappedBy = claimant === undefined && current === undefined ? host.topics.get(topic)?.mappedBy : undefined;
-    const refused = current === undefined ? (this.#shares.refusalOf(name) ?? this.#checkMemory(name)) : null;
+    const refused =
+      current === undefined
+        ? (this.#shares.refusalOf(name) ?? this.#shares.checkRoom(name) ?? this.#checkMemory(name))
+        : null;
     const exceeded = refused ?? (mappedBy && this.#shares.check(security.allowance(mappedBy), name));
     if (exceeded) {
       host.context.count('mqtt_retained_refused', 1);
+      host.loseFromMqtt('retained', 1);
       noteRefusal(host.context, 'retained', name, exceeded);
       return true;
     }

@@ -162,7 +162,7 @@ export class Routing {
     if (queue === null) {
       this.#environment.host.context.count('queue_messages.dropped', 1);
       this.#presence.dropped(session, 'queue_full', name.text);
-      if (qos > 0) this.#environment.host.loseFromSession(1);
+      if (qos > 0) this.#environment.host.loseFromMqtt('sessions', 1);
     } else if (queue.ready >= this.#environment.options.queuedMessagesMax) this.#presence.watch(session, queue);
     return queue;
   }

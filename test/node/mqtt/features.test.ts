@@ -240,7 +240,7 @@ test.serial('the limits on queues, retained messages, intervals, sessions and th
   await (await small.subscriber('+', persistent('a'))).disconnect();
   const wire = await small.connect(persistent('b'));
   t.like(wire.connack.properties, { serverKeepAlive: 600, sessionExpiryInterval: 900 });
-  for (const topic of ['1', '2', '3']) await wire.publish(topic, 'x', { retain: true });
+  for (const topic of ['1', '2', '3']) await wire.publish(topic, 'x', { retain: topic === '1' });
   await wire.subscribe('+');
   t.deepEqual(await wire.take(), ['1=x']);
   await wire.expectNothing();
@@ -257,6 +257,33 @@ test.serial('the limits on queues, retained messages, intervals, sessions and th
     return outcomes.has(0x97) && outcomes.has('closed');
   });
 });
+
+test.serial(
+  'at mqtt.retainedMax a new name is refused, and a will that cannot be retained raises an alert',
+  async (t) => {
+    const small = await startMqttNode({ 'mqtt.retainedMax': 5 });
+    t.teardown(() => small.stop());
+    const wires = await Promise.all(Array.from({ length: 8 }, () => small.connect()));
+    const codes = await Promise.all(wires.map((wire, name) => wire.publish(`${name}`, 'x', { retain: true })));
+    const kept = codes.flatMap((code, name) => (code === 0 ? `${name}` : []));
+    t.deepEqual(codes.toSorted(), [0, 0, 0, 0, 0, 0x97, 0x97, 0x97]);
+    const wire = await small.subscriber('+');
+    t.deepEqual(
+      (await wire.take(5)).sort(),
+      kept.map((name) => `${name}=x`),
+    );
+    const [publisher] = wires;
+    t.is(await publisher?.publish(`${kept[0]}`, 'changed', { retain: true }), 0);
+    (await small.connect({ will: { ...willOf('will'), retain: true } })).socket.destroy();
+    await until(async () =>
+      /queue_recent_discards.*"mqtt:retained".* 1$/m.test(
+        await (await fetch(`http://127.0.0.1:${small.admin.port}/metrics`)).text(),
+      ),
+    );
+    await publisher?.publish(`${kept[0]}`, '', { retain: true });
+    t.is(await publisher?.publish('new', 'x', { retain: true }), 0);
+  },
+);
 
 test.serial('the QoS 1 messages that a session loses to a limit raise an alert, unlike those with QoS 0', async (t) => {
   const small = await startMqttNode({ 'mqtt.queuedMessagesMax': 3, 'mqtt.inflightMax': 1 });
