@@ -140,7 +140,9 @@ export class GroupAdministration {
 
   #groupToReset({ group: name, creates }: ResetGroupRequest): Result<Group> {
     const group = emptyGroup(this.#state.groups, name);
-    if (!creates || group.ok || group.fault.code !== 'UNKNOWN_GROUP') return group;
+    if (group.ok || group.fault.code !== 'UNKNOWN_GROUP') return group;
+    // A component holds back retention even if it has no offsets, and only a reset frees those records.
+    if (!creates && componentsOf(this.#state.metadata.documents).declaredFor(name) === undefined) return group;
     const full = this.#state.groups.checkNew(name);
     return full === null ? ok(new Group(name)) : { ok: false, fault: full };
   }

@@ -96,6 +96,16 @@ test("a reset counts a component's partition without an offset from its beginnin
     t.regex(await run(command), /For keyed actors accounts: 3 messages dropped\.\n(?!.*leave out)/s);
 });
 
+test('the named commands also free the records of a component whose group was deleted', async (t) => {
+  await admin.deleteGroup('plugin.accounts');
+  await admin.alterTopic('payments', { settings: SHORT });
+  await send('payments');
+  await until(async () => (await run('topic describe payments')).includes('waits for keyed actors accounts'));
+  t.is(await begin('payments'), 0);
+  for (const command of await remedies('payments')) await run(command);
+  await until(async () => (await begin('payments')) > 0);
+});
+
 test("the dead-letter commands name the topic of a RocketMQ group's dead letters", async (t) => {
   await send('launches');
   await run('sub launches --group rockets --from beginning --exit-at-end');
