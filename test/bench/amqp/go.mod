@@ -1,3 +1,3 @@
 module callboard/bench/amqp
 
-go 1.22
+go 1.27.0
