@@ -1,5 +1,6 @@
 /** Parses the YAML settings file into keys, values and line numbers. config.ts validates them. */
 import { isMap, isScalar, isSeq, type Node, visit } from 'yaml';
+import { rules } from './settings.ts';
 import { parseYaml, suspiciousCharacter } from './yaml-file.ts';
 
 /** One configuration error. */
@@ -67,6 +68,9 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
       }
     } else if (path !== '' && isMap(node) && node.items.some(({ value }) => isConnector(value))) {
       problems.push({ where: where(at), key: '', message: `${path} is not a setting; did you mean connectors?` });
+    } else if (isMap(node) && Object.hasOwn(rules, path)) {
+      // The map's keys may be parts of a password.
+      problems.push({ where: where(at), key: path, message: 'cannot be a map; quote a value that starts with {' });
     } else if (isMap(node)) {
       for (const { key, value } of node.items) {
         const keyAt = isScalar(key) ? key.range?.[0] : at;

@@ -60,7 +60,7 @@ test('no YAML error quotes an unquoted secret', (t) => {
     const file = readSettingsFile('callboard.yaml', `admin:\n  password: ${before}hunter2${after}\n`);
     t.notRegex(shown({ file }), /hunter2/, before + after);
   });
-  fc.assert(property, { seed: seedOf(1), numRuns: 1_000 });
+  fc.assert(property, { seed: seedOf(1), numRuns: 1_000, examples: [['{', '}']] });
   t.regex(shown({ file: readSettingsFile('c.yaml', 'admin.password: !hunter2') }), /c.yaml:1: .*single quotes/);
 });
 
