@@ -19,7 +19,7 @@ import { allSeries } from './series.ts';
 import { install } from './tools.ts';
 
 const HELP = `Usage: npm run bench:kafka -- [options]
-Needs Java 17, Maven, Go, gcc, Python with pip, and a Debian for the source of rdkafka_performance.
+Needs Java 25, Maven, Go, gcc, Python with pip, and a Debian for the source of rdkafka_performance.
 
   --quick          2 pairs of shorter runs: about a third of the time
   --pairs N        counted runs of each side (default 5)

@@ -11,7 +11,7 @@ const KAFKA = '4.4.0';
 export const KAFKA_TOOLS = '4.3.1';
 const LOG4J = '2.25.5';
 const LIBRDKAFKA_SOURCE = '@confluentinc/kafka-javascript@1.10.1';
-const LIBRDKAFKA_LIBRARY = 'confluent-kafka==2.16.1';
+const LIBRDKAFKA_LIBRARY = 'confluent-kafka==2.17.0';
 
 export interface Tools {
   readonly folder: string;

@@ -7,7 +7,7 @@ import type { Run } from './stage.ts';
 /** Many applications still use the Kafka 3 client. */
 const KAFKA_3 = '3.9.1';
 const KAFKA_PYTHON = '3.0.12';
-export const CONFLUENT_KAFKA = '2.16.1';
+export const CONFLUENT_KAFKA = '2.17.0';
 const KAFKA_JAVASCRIPT = '1.10.1';
 const WITH_CODECS = ['zstandard==0.25.0', 'lz4==4.4.5', 'python-snappy==0.7.3', 'crc32c==2.9.post0'];
 

@@ -14,7 +14,7 @@ import { checkMqttClient, MQTT_CLIENTS } from './mqtt.ts';
 import { isAsked, type Run } from './stage.ts';
 
 const HELP = `Usage: npm run test:clients:all -- [options]
-The Kafka clients need Java 17 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
+The Kafka clients need Java 25 with Maven, Go, Python with venv, and a C++ compiler with the headers of the system's Node.js.
 The MQTT checks (paho-mqtt, mosquitto, mosquitto-bridge, mosquitto-import, node-red, haproxy) need Python, Mosquitto with its client tools, and HAProxy.
 The RocketMQ checks (rocketmq-4, -5, -grpc, -go and -python) need Java with Maven, Go, Python, unshare and ip.
 The AMQP checks (pika, celery, amqp-java, spring-amqp, nestjs, rabbitmq-definitions and -comparison) need Python, Java with Maven, and micromamba.
