@@ -62,13 +62,13 @@ export async function runSource(
   const { unmatched, deadLetterTopic } = engine.definition;
   const shared = engine.contextOf(context);
   const describe = (reason: unknown): string => engine.describe(reason);
-  const unstored = new WeakSet<ReceivedMessage>();
+  const [waitable, waiting] = [new WeakSet<ReceivedMessage>(), new WeakSet<ReceivedMessage>()];
   const store = ({ topic, key, value, headers, timestamp }: ReceivedMessage, reason: unknown): Promise<void> =>
     context.deadLetter({ topic, key, value, headers, timestamp }, describe(reason));
-  const leaveOut = (message: ReceivedMessage, reason: unknown): Promise<void> => {
-    unstored.add(message);
+  const leaveOut = async (message: ReceivedMessage, reason: unknown): Promise<void> => {
     context.log.warn(`a message is too large for a dead letter: ${describe(reason)}`);
-    return store(noticeOf(message, 'the message was too large to be kept'), reason);
+    if (waitable.has(message)) waiting.add(message);
+    else await store(noticeOf(message, 'the message was too large to be kept'), reason);
   };
   const deadLetter = (message: ReceivedMessage, reason: unknown): Promise<void> =>
     store(message, reason).catch((error) =>
@@ -103,14 +103,22 @@ export async function runSource(
   const deliver = async (given: readonly InboundMessage[]): Promise<InboundMessage[]> => {
     const now = context.now();
     const messages = given.map((message) => receivedOf(message, topic ?? '', now));
-    for (const [index, { excess }] of given.entries())
-      if (excess) await leaveOut(messages[index] as ReceivedMessage, excess);
-    for (let rest = messages.filter((message) => !unstored.has(message)); rest.length > 0; ) {
+    let rest: ReceivedMessage[] = [];
+    let isStopped = false;
+    for (const [index, message] of messages.entries()) {
+      const { excess, canWait } = given[index] as InboundMessage;
+      if (canWait) waitable.add(message);
+      if (isStopped) waiting.add(message);
+      else if (excess) await leaveOut(message, excess);
+      else rest.push(message);
+      isStopped = waiting.has(message);
+    }
+    while (rest.length > 0) {
       const passed = await apply(leading(rest, internals.publisher.batchBytesMax));
       await internals.whenReleased((rest[0] as ReceivedMessage).topic, () => publish(passed));
       rest = rest.slice(passed.count);
     }
-    return given.filter((_, index) => unstored.has(messages[index] as ReceivedMessage));
+    return given.filter((_, index) => waiting.has(messages[index] as ReceivedMessage));
   };
   const direct = { ...internals, apply, deadLetter, deadLetterTopic, describe };
   await kind.run(options, { ...shared, signal, topic, deliver, connected: healthy, direct });

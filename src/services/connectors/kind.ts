@@ -222,6 +222,8 @@ export type InboundMessage = Omit<OutgoingMessage, 'topic'> & {
   readonly topic?: string;
   /** Why the message was not read whole. It is then only reported. */
   readonly excess?: string | undefined;
+  /** If it is too large even for a dead letter, the sender keeps it and the later messages, and the connector stops. */
+  readonly canWait?: boolean;
 };
 
 /** The rule's results, with the values to store. */
@@ -249,7 +251,7 @@ export interface SourceContext extends ConnectorContext {
   readonly topic: string | undefined;
   /**
    * Applies the rule, and resolves once every message is committed, dropped or a dead letter, so that it may be
-   * acknowledged. Returns those that were too large even for a dead letter. Calls must not overlap.
+   * acknowledged. Returns those that were left to their sender: see `canWait`. Calls must not overlap.
    */
   deliver(messages: readonly InboundMessage[]): Promise<InboundMessage[]>;
   readonly direct: DirectAccess;

@@ -212,9 +212,8 @@ test.serial('a message that is too large for a dead letter waits in its queue un
     in: { from: { amqp: { url, queue: 'large' } }, to: { topic: 'large' }, backoff: '100ms' },
   });
   await channel.assertQueue('large', { arguments: { 'x-queue-type': 'quorum', 'x-delivery-limit': 2 } });
-  for (const size of [1, 17e6]) channel.sendToQueue('large', Buffer.alloc(size));
+  for (const size of [1, 17e6, 2]) channel.sendToQueue('large', Buffer.alloc(size));
   await status('in', (now) => JSON.stringify(now).includes('17000000 bytes is too large'));
-  channel.sendToQueue('large', Buffer.alloc(2));
   await until(async () => (await channel.checkQueue('large')).messageCount === 2);
   t.like(await channel.checkQueue('large'), { consumerCount: 0 });
   await admin.alterTopic('large', { settings: { batchBytesMax: 18e6 } });
@@ -225,6 +224,7 @@ test.serial('a message that is too large for a dead letter waits in its queue un
     stored.map(({ value }) => value?.length),
     [1, 17e6, 2],
   );
+  t.like(await status('in'), { deadLetters: 0 });
 });
 
 test.serial('a shovel logs in over TLS, and reports a certificate that it does not trust', async (t) => {

@@ -68,10 +68,7 @@ async function consume(
   const { channel, lifetime } = connection;
   let position: StreamPosition | undefined;
   const intake = new Intake<Message>(context, lifetime, (messages, unstored) => {
-    // A stream keeps a message after its acknowledgement.
-    const obstacle = unstored.find(
-      ({ properties }) => !mayBeStream || properties.headers?.['x-stream-offset'] === undefined,
-    );
+    const [obstacle] = unstored;
     if (obstacle === undefined) {
       channel.ack(messages.at(-1) as Message, true);
       position?.stored(messages.at(-1) as Message);
@@ -91,7 +88,9 @@ async function consume(
     else {
       const { size, properties } = connection.headerOf(message);
       const excess = size > bytesMax ? `the message has ${size} bytes; the limit is ${bytesMax}` : undefined;
-      intake.add({ ...inbound(message, properties, context), excess }, message);
+      // A stream keeps a message after its acknowledgement.
+      const canWait = !mayBeStream || message.properties.headers?.['x-stream-offset'] === undefined;
+      intake.add({ ...inbound(message, properties, context), excess, canWait }, message);
     }
     if (intake.isFull) intake.whenRoom(connection.pause());
   };

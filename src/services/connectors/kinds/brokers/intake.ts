@@ -12,7 +12,7 @@ const HEADER_BYTES = 100;
 export const messageBytesMax = async ({ direct }: SourceContext, topic: string): Promise<number> =>
   Math.max(MESSAGE_BYTES_MAX, (await direct.broker.topic(topic)).settings.batchBytesMax);
 
-/** `unstored` are those of the receipts whose messages were too large even for a dead letter. */
+/** `unstored` are those of the receipts whose messages must wait at the other broker, because the first is too large. */
 type Acknowledge<Receipt> = (receipts: readonly Receipt[], unstored: readonly Receipt[]) => void;
 
 export class Intake<Receipt> {

@@ -131,7 +131,7 @@ function receive(
   client._sendPacket = (packet, done, ...rest) =>
     packet.cmd === 'puback' || packet.cmd === 'pubrec' ? intake.whenRoom(() => done?.()) : send(packet, done, ...rest);
   const intake = new Intake<Receipt>(context, connection.lifetime, (receipts, unstored) => {
-    const obstacle = unstored.find(({ qos }) => qos > 0);
+    const [obstacle] = unstored;
     for (const { qos, messageId = 0 } of obstacle ? receipts.slice(0, receipts.indexOf(obstacle)) : receipts)
       if (qos > 0) send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId, reasonCode: 0 });
     if (obstacle === undefined) return;
@@ -185,6 +185,7 @@ function inbound(
     key: isUnderPrefix ? name.slice(mqttPrefix.length + 1) || null : name,
     value: payload,
     excess,
+    canWait: qos > 0,
     headers: headersOf({ topic: name, payload, qos, retain, properties }, context.now(), null),
     // Retained messages must be in that partition, and the others keep their order with them.
     ...(mqttPrefix === DEFAULT_TOPIC_MARK && { partition: RETAINED_PARTITION }),
