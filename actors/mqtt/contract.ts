@@ -7,7 +7,7 @@ import type { Address, Message } from '../../runtime/actor.ts';
 import type { Selection } from '../../src/core/delivery/selection.ts';
 import type { SummaryUpdate } from '../../src/core/routing/filter-summary.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
-import type { Fault } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { DisconnectReason, MqttEvent } from '../../src/model/mqtt/events.ts';
@@ -179,6 +179,12 @@ export interface InheritCommand {
 
 /** How long after a change of leader an {@link InheritCommand} is retried and accepted. */
 export const INHERIT_MS = 5_000;
+
+/** A QoS 0 publisher would not learn of this refusal, so its message is delivered without being retained (MQTT 5, section 3.3.1.3). */
+export const TOO_MANY_RETAINED = fault(
+  'QUEUE_FULL',
+  'too many retained messages; delete some, or raise mqtt.retainedMax',
+);
 
 export interface Claimed {
   /** Memory or `mqtt.retainedMax` leaves little room, so publishers without a share must claim too. Also in the answer to a {@link CatchUpCommand}. */

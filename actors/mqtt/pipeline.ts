@@ -7,7 +7,13 @@ import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
-import type { ExactlyOnceOutcome, ExactlyOnceStep, LinkCommand, SubscriptionChange } from './contract.ts';
+import {
+  type ExactlyOnceOutcome,
+  type ExactlyOnceStep,
+  type LinkCommand,
+  type SubscriptionChange,
+  TOO_MANY_RETAINED,
+} from './contract.ts';
 import { affects, mayPass, provisionalOf } from './reordering.ts';
 import type { Passed, RetainedLoad } from './retained-gate.ts';
 
@@ -370,7 +376,7 @@ export class Pipeline {
       (refusals) => {
         for (const [index, { entry }] of claims.entries()) {
           const refusal = refusals[index];
-          if (!refusal) continue;
+          if (!refusal || (entry.response === 'none' && refusal.message === TOO_MANY_RETAINED.message)) continue;
           entry.message = null;
           entry.outcome = refusal;
         }

@@ -73,7 +73,7 @@ export const mqttRules = {
     100_000,
   ),
   'mqtt.retainedMax': setting(
-    'Maximum retained messages. At the limit, a retained message with a new name is refused.',
+    'Maximum retained messages. At the limit, a QoS 1 or 2 message that would add one is refused.',
     integer(1, 100_000_000),
     1_000_000,
   ),

@@ -5,8 +5,9 @@
 
 import type { RetainedIndex } from '../../../src/core/routing/retained-index.ts';
 import type { Allowance } from '../../../src/model/access.ts';
-import { type Fault, fault } from '../../../src/model/faults.ts';
+import type { Fault } from '../../../src/model/faults.ts';
 import { Usage } from '../../../src/model/usage.ts';
+import { TOO_MANY_RETAINED } from '../contract.ts';
 import type { Environment } from './environment.ts';
 
 interface Claim {
@@ -52,9 +53,7 @@ export class RetainedShares {
 
   /** Returns a fault if the store has no room for this additional name. */
   checkRoom(name: string): Fault | null {
-    if (this.room > 0 || this.isGranted(name)) return null;
-    const { retainedMax } = this.#environment.options;
-    return fault('QUEUE_FULL', `there are ${retainedMax} retained messages; delete some, or raise mqtt.retainedMax`);
+    return this.room > 0 || this.isGranted(name) ? null : TOO_MANY_RETAINED;
   }
 
   /** Returns a fault if the user has no room for this additional name. */

@@ -31,6 +31,7 @@ import {
   MQTT_EXTENSION,
   RETAINED_SCOPE,
   type RetainCommand,
+  TOO_MANY_RETAINED,
 } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import {
@@ -471,7 +472,7 @@ export class RetainedStore implements Consumer {
     if (exceeded) {
       host.context.count('mqtt_retained_refused', 1);
       host.loseFromMqtt('retained', 1);
-      noteRefusal(host.context, 'retained', name, exceeded);
+      if (exceeded !== TOO_MANY_RETAINED) noteRefusal(host.context, 'retained', name, exceeded);
       return true;
     }
     const user = claimant ?? mappedBy?.user;

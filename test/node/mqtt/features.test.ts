@@ -274,9 +274,11 @@ test.serial(
     );
     const [publisher] = wires;
     t.is(await publisher?.publish(`${kept[0]}`, 'changed', { retain: true }), 0);
+    await publisher?.publish('unacknowledged', 'x', { qos: 0, retain: true });
+    t.deepEqual(await wire.take(2), [`${kept[0]}=changed`, 'unacknowledged=x']);
     (await small.connect({ will: { ...willOf('will'), retain: true } })).socket.destroy();
     await until(async () =>
-      /queue_recent_discards.*"mqtt:retained".* 1$/m.test(
+      /queue_recent_discards.*"mqtt:retained".* 2$/m.test(
         await (await fetch(`http://127.0.0.1:${small.admin.port}/metrics`)).text(),
       ),
     );
