@@ -376,7 +376,12 @@ export class DeadLetters {
     } catch (error) {
       if (toError(error).code !== 'UNKNOWN_GROUP') throw error;
       const found = await this.#connection.call({ call: 'dependents', of: 'topic', name }, options).catch(() => null);
-      if (!found?.dependents.some((one) => one.kind === 'dead letters' && one.name === name)) throw error;
+      if (!found?.dependents.some((one) => one.kind === 'dead letters' && one.name === name)) {
+        const owner = found && name.endsWith(deadLetterTopicOf('')) && name.slice(0, -deadLetterTopicOf('').length);
+        throw owner
+          ? new CallboardError('UNKNOWN_GROUP', `${name} is a topic; give the name of its owner, ${owner}`)
+          : error;
+      }
       return this.#topics.refresh(name, options);
     }
   }

@@ -103,13 +103,16 @@ test('the named commands also free the records of a component whose group was de
   await until(async () => (await run('topic describe payments')).includes('waits for keyed actors accounts'));
   t.is(await begin('payments'), 0);
   for (const command of await remedies('payments')) await run(command);
-  await until(async () => (await begin('payments')) > 0);
+  await until(() => begin('payments'));
 });
 
 test("the dead-letter commands name the topic of a RocketMQ group's dead letters", async (t) => {
   await send('launches');
   await run('sub launches --group rockets --from beginning --exit-at-end');
   t.is(await run('dlq list rockets'), 'No dead letters found.\n');
+  await admin.createTopic('rockets.dlq');
+  await t.throwsAsync(run('dlq list rockets.dlq'), { message: /give the name of its owner, rockets/ });
+  await admin.deleteTopic('rockets.dlq');
   await admin.createTopic('.DLQ.rockets');
   t.is(await run('dlq list rockets'), 'No dead letters found.\n');
   await send('.DLQ.rockets');
