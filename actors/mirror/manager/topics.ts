@@ -135,7 +135,7 @@ function planTopic(
   if (topic === undefined && bypass !== null) problem('conflict', bypass);
   else if (topic === undefined) plan.follows.push(step);
   else if (state === 'copying') {
-    if (bypass !== null) plan.notes.push(`topic ${name}: ${bypass}`);
+    if (bypass !== null) plan.notes.push(`the source's topic ${name}: ${bypass}`);
     if (!isSameTopic(found.id, topic.mirror?.sourceTopic ?? ''))
       problem('recreated', 'the source has deleted the topic and created another of the same name');
     else if (isOutdated(topic, step))

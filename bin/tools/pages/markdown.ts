@@ -34,7 +34,7 @@ export function shortValues(allowed: string): string {
     )
     .replace(/a whole number of at least (\d+)/, 'at least $1')
     .replace(/^a (non-empty string|string, or empty)$/, 'text')
-    .replace(/ or (?=\S+ or \S+( or \S+)*$)/g, ', ')
+    .replace(/,? or (?=\S+ or \S+( or \S+)*$)/g, ', ')
     .replace(/^a comma-separated list/, 'a list');
 }
 
