@@ -146,14 +146,16 @@ export function webHdfsStore(
     const found: StoreEntry[] = [];
     for (;;) {
       const startAfter = found.at(-1)?.name;
-      const body = await read(folder, { op: 'LISTSTATUS_BATCH', ...(startAfter && { startAfter }) }).catch(
-        nullIfMissing,
-      );
+      // HttpFS spells the parameter as the manual does, whereas a name node of Hadoop 3.5 knows it only in lower case.
+      const from = startAfter && { startAfter, startafter: startAfter };
+      const body = await read(folder, { op: 'LISTSTATUS_BATCH', ...from }).catch(nullIfMissing);
       if (body === null) return found;
       const { partialListing, remainingEntries }: Listing = JSON.parse(body.toString()).DirectoryListing;
       for (const { pathSuffix, length, modificationTime } of partialListing.FileStatuses.FileStatus)
         found.push({ name: pathSuffix, bytes: length, modifiedAt: modificationTime });
       if (remainingEntries === 0) return found;
+      if (found.at(-1)?.name === startAfter)
+        throw new StoreError('rejected', `the listing of ${folder} does not advance`);
     }
   }
   const files: FileSystem = {
