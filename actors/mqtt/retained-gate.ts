@@ -49,9 +49,7 @@ export class RetainedGate {
     done: Passed,
   ): void {
     const claim = (): void => {
-      const hasRoom =
-        link.context.monotonic() < this.#hasRoomUntil || !supports(link.services.metadata.cluster, 'spilling');
-      if ((allowance === undefined && hasRoom) || claims.length === 0) done([]);
+      if (claims.length === 0 || (allowance === undefined && this.#hasRoom(link))) done([]);
       else
         askPatiently(
           link,
@@ -82,6 +80,10 @@ export class RetainedGate {
         this.#confirmed = Math.max(this.#confirmed, before);
         claim();
       });
+  }
+
+  #hasRoom({ context, services }: PushConnection): boolean {
+    return context.monotonic() < this.#hasRoomUntil || !supports(services.metadata.cluster, 'spilling');
   }
 
   #heard({ context }: PushConnection, result: Result<Claimed>): void {

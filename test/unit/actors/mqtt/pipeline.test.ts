@@ -46,7 +46,8 @@ test('a SUBSCRIBE passes waiting messages unless it matches one', (t) => {
 
 test('retained messages wait for the store once a window of them is unconfirmed', (t) => {
   const answers: ((reply: object) => void)[] = [];
-  const link = { request: (_request: object, done: (reply: object) => void) => answers.push(done) };
+  const request = (_request: object, done: (reply: object) => void) => answers.push(done);
+  const link = { request, context: { monotonic: () => 0 } };
   const gate = new RetainedGate();
   let passed = 0;
   const publish = (): void =>
