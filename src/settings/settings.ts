@@ -85,7 +85,7 @@ function normalize(given: unknown, like: unknown): unknown {
 const SESSION_MS = time(1_000, 1_800_000);
 const orAuto = ({ allowed, parse }: Parser<number>): Parser<number | 'auto'> => ({
   allowed: `auto, or ${allowed}`,
-  parse: (given) => (String(given).toLowerCase() === 'auto' ? 'auto' : parse(given)),
+  parse: (given) => (typeof given === 'string' && given.toLowerCase() === 'auto' ? 'auto' : parse(given)),
 });
 const HEARTBEAT_MS = time(100, 1_800_000);
 
