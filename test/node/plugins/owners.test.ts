@@ -61,9 +61,10 @@ async function addActors(name: string) {
   return async () => (await client.actors(name).ask('a', '', { timeoutMs: 60_000 })).json();
 }
 
-/** An ordinary group commits now, so all offsets that are as old have had their chance to expire once it is gone. */
+/** An ordinary group commits the end now, so all offsets that are as old have had their chance to expire once it is gone. */
 async function outlastOffsets(group: string, topic: string): Promise<void> {
-  if (!(await post(group, 'commit', { topic, cursor: '0:0' })).ok) throw new Error('the commit has failed');
+  const cursor = (await helpers.admin.offsets(topic, 'end')).map(({ offset }, index) => `${index}:${offset}`).join();
+  if (!(await post(group, 'commit', { topic, cursor })).ok) throw new Error('the commit has failed');
   await until(async () => !(await helpers.admin.listGroups()).some((one) => one.group === group));
 }
 
