@@ -103,9 +103,9 @@ test('a retained message is either refused or retained', (t) =>
     const publisher = yield* connect(run, 'publisher');
     const device = yield* connect(run, 'device');
     yield* device.link.subscribe('state/#', 0);
+    const reasons = yield* publisher.publish(names(0), { retain: true });
     budget.note(2 * GIB);
-    const reasons: number[] = [];
-    for (let round = 0; round < 23; round++)
+    for (let round = 1; round < 23; round++)
       reasons.push(...(yield* publisher.publish(names(round), { retain: true })));
     t.deepEqual(yield* publisher.publish(['state/new', 'state/0/0'], { retain: true }), [REASON.quotaExceeded, 0]);
     yield* run.cluster.sleep(2_000);
