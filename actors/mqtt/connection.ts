@@ -243,7 +243,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
   }
 
   passRetained(load: RetainedLoad, done: Passed): void {
-    this.#gate.pass(this.#link, this.#session?.policy.allowance, load, done);
+    this.#gate.pass(this.#link, this.#session?.policy.allowance, load, done, this.#options.retainedMax);
   }
 
   command(command: LinkCommand, done: (result: unknown) => void): void {

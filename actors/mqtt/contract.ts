@@ -180,6 +180,9 @@ export interface InheritCommand {
 /** How long after a change of leader an {@link InheritCommand} is retried and accepted. */
 export const INHERIT_MS = 5_000;
 
+/** With less room below `mqtt.retainedMax`, every publisher claims its names. It covers the windows of 50 gates. */
+export const CLAIMED_BELOW_NAMES = 100_000;
+
 /** A QoS 0 publisher would not learn of this refusal, so its message is delivered without being retained (MQTT 5, section 3.3.1.3). */
 export const TOO_MANY_RETAINED = fault(
   'QUEUE_FULL',

@@ -10,6 +10,7 @@ import type { PushConnection } from '../connection/push-connection.ts';
 import { ask, askPatiently } from './asking.ts';
 import {
   type CatchUpCommand,
+  CLAIMED_BELOW_NAMES,
   type ClaimCommand,
   type Claimed,
   RETAINED_SCOPE,
@@ -32,14 +33,14 @@ export type Passed = (refusals: readonly (Fault | null)[]) => void;
 const WINDOW = 2_000;
 /** A long name counts as one more message for every so many characters, so the window bounds memory too. */
 const NAME_CHARS = 128;
-/** How long a gate relies on the store's word that there is room. Other gates may fill the store meanwhile. */
-const ROOM_MS = 1_000;
+/** A gate in use asks this often whether the store still has room, because other gates may fill it. */
+const REFRESH_MS = 1_000;
 
 export class RetainedGate {
   #published = 0;
   #confirmed = 0;
-  /** Until this monotonic time, a publisher without a share needs no claim. */
-  #hasRoomUntil = Number.NEGATIVE_INFINITY;
+  #claimsAll = false;
+  #refreshAt = Number.NEGATIVE_INFINITY;
 
   /** May call back at once. */
   pass(
@@ -47,16 +48,17 @@ export class RetainedGate {
     allowance: Allowance | undefined,
     { stored, claims, relayed }: RetainedLoad,
     done: Passed,
+    retainedMax: number,
   ): void {
     const claim = (): void => {
-      if (claims.length === 0 || (allowance === undefined && this.#hasRoom(link))) done([]);
+      if (claims.length === 0 || (allowance === undefined && this.#hasRoom(link, retainedMax))) done([]);
       else
         askPatiently(
           link,
           RETAINED_SCOPE,
           (): ClaimCommand => ({ op: 'retained', filters: [], allowance, claims }),
           (result: Result<Claimed>) => {
-            this.#heard(link, result);
+            this.#heard(result);
             done(result.ok ? (result.value.refusals ?? []) : claims.map(() => result.fault));
           },
         );
@@ -76,17 +78,26 @@ export class RetainedGate {
     else if (before - this.#confirmed < WINDOW) claim();
     else
       ask(link, RETAINED_SCOPE, { op: 'retained', filters: [] } satisfies CatchUpCommand, (result: Result<Claimed>) => {
-        this.#heard(link, result);
+        this.#heard(result);
         this.#confirmed = Math.max(this.#confirmed, before);
         claim();
       });
   }
 
-  #hasRoom({ context, services }: PushConnection): boolean {
-    return context.monotonic() < this.#hasRoomUntil || !supports(services.metadata.cluster, 'spilling');
+  /** Goes by the store's last answer, so that a publish does not wait for the next. The store has a reserve for that. */
+  #hasRoom(link: PushConnection, retainedMax: number): boolean {
+    if (!supports(link.services.metadata.cluster, 'spilling')) return true;
+    if (this.#claimsAll || retainedMax < CLAIMED_BELOW_NAMES) return false;
+    const now = link.context.monotonic();
+    if (now >= this.#refreshAt) {
+      this.#refreshAt = now + REFRESH_MS;
+      const command: ClaimCommand = { op: 'retained', filters: [], allowance: undefined, claims: [] };
+      ask(link, RETAINED_SCOPE, command, (result: Result<Claimed>) => this.#heard(result));
+    }
+    return true;
   }
 
-  #heard({ context }: PushConnection, result: Result<Claimed>): void {
-    if (result.ok) this.#hasRoomUntil = context.monotonic() + (result.value.wantsClaims ? 0 : ROOM_MS);
+  #heard(result: Result<Claimed>): void {
+    if (result.ok) this.#claimsAll = result.value.wantsClaims === true;
   }
 }

@@ -24,6 +24,8 @@ const ENTRY_BYTES = 30;
 const CLAIM_BYTES = 180;
 /** A publish that fails does not withdraw its claim, which counts against the user's share until it expires. */
 const CLAIM_MS = 60_000;
+/** Messages that can no longer be refused may exceed `mqtt.retainedMax` by this share. */
+const RESERVE = 0.01;
 
 /** What names have in common is counted for each, so that deleting one name cannot hide it. */
 const bytesOf = (name: string): number => ENTRY_BYTES + name.length;
@@ -52,8 +54,9 @@ export class RetainedShares {
   }
 
   /** Returns a fault if the store has no room for this additional name. */
-  checkRoom(name: string): Fault | null {
-    return this.room > 0 || this.isGranted(name) ? null : TOO_MANY_RETAINED;
+  checkRoom(name: string, isAccepted: boolean): Fault | null {
+    const reserve = isAccepted ? Math.floor(RESERVE * this.#environment.options.retainedMax) : 0;
+    return this.room + reserve > 0 || this.isGranted(name) ? null : TOO_MANY_RETAINED;
   }
 
   /** Returns a fault if the user has no room for this additional name. */
@@ -70,7 +73,7 @@ export class RetainedShares {
     const known = this.#claims.get(name);
     const isNew = this.#index.get(name) === undefined && !this.isGranted(name);
     if (isNew && !isWill && host.budget.full) return host.refusal('another retained message');
-    const exceeded = isNew ? (this.check(allowance, name) ?? this.checkRoom(name)) : null;
+    const exceeded = isNew ? (this.check(allowance, name) ?? this.checkRoom(name, isWill)) : null;
     if (exceeded !== null && !isWill) return exceeded;
     const claim: Claim = {
       user: exceeded === null ? (this.userOf(name) ?? allowance?.user) : undefined,

@@ -25,6 +25,7 @@ import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { DEFERRED } from '../../state/proposals.ts';
 import {
+  CLAIMED_BELOW_NAMES,
   type ClaimCommand,
   type Claimed,
   type InheritCommand,
@@ -69,8 +70,6 @@ const QUEUE = { name: RETAINED_QUEUE, extension: MQTT_EXTENSION, scope: RETAINED
 const MOVE_RETRY_MS = 20;
 /** With less free memory, every publisher claims its names, so that it can be refused before the acknowledgement. */
 const CLAIMED_BELOW_BYTES = 2 * MIB;
-/** The same for the room that `mqtt.retainedMax` leaves. It covers the unclaimed names of 50 gates. */
-const CLAIMED_BELOW_NAMES = 100_000;
 /** For the messages that were acknowledged before their publishers learned of that, and for wills. */
 const UNCLAIMED_BYTES_MAX = 6 * MIB;
 const EXPIRED_PER_STEP = 2_000;
@@ -466,7 +465,7 @@ export class RetainedStore implements Consumer {
     const mappedBy = claimant === undefined && current === undefined ? host.topics.get(topic)?.mappedBy : undefined;
     const refused =
       current === undefined
-        ? (this.#shares.refusalOf(name) ?? this.#shares.checkRoom(name) ?? this.#checkMemory(name))
+        ? (this.#shares.refusalOf(name) ?? this.#shares.checkRoom(name, true) ?? this.#checkMemory(name))
         : null;
     const exceeded = refused ?? (mappedBy && this.#shares.check(security.allowance(mappedBy), name));
     if (exceeded) {

@@ -46,8 +46,7 @@ test('a SUBSCRIBE passes waiting messages unless it matches one', (t) => {
 
 test('retained messages wait for the store once a window of them is unconfirmed', (t) => {
   const answers: ((reply: object) => void)[] = [];
-  const request = (_request: object, done: (reply: object) => void) => answers.push(done);
-  const link = { request, context: { monotonic: () => 0 } };
+  const link = { request: (_request: object, done: (reply: object) => void) => answers.push(done) };
   const gate = new RetainedGate();
   let passed = 0;
   const publish = (): void =>
@@ -56,10 +55,30 @@ test('retained messages wait for the store once a window of them is unconfirmed'
       undefined,
       { stored: 1_000, claims: [], relayed: () => [] },
       () => passed++,
+      1_000_000,
     );
   for (let stage = 0; stage < 3; stage++) publish();
   t.deepEqual([passed, answers.length], [2, 1]);
   answers[0]?.({ call: 'queueCommand', result: {} });
   publish();
   t.deepEqual([passed, answers.length], [4, 1]);
+});
+
+test('a gate learns without waiting that the store is nearly full, and then claims each name', (t) => {
+  const answers: ((reply: object) => void)[] = [];
+  const link = {
+    request: (_request: object, done: (reply: object) => void) => answers.push(done),
+    context: { monotonic: () => 0 },
+    services: { metadata: { cluster: { featureLevel: Number.POSITIVE_INFINITY } } },
+  } as unknown as PushConnection;
+  const gate = new RetainedGate();
+  let passed = 0;
+  const publish = (): void =>
+    gate.pass(link, undefined, { stored: 1, claims: [['a', 0]], relayed: () => [] }, () => passed++, 1_000_000);
+  publish();
+  publish();
+  t.deepEqual([passed, answers.length], [2, 1]);
+  answers[0]?.({ call: 'queueCommand', result: { wantsClaims: true } });
+  publish();
+  t.deepEqual([passed, answers.length], [2, 2]);
 });
