@@ -227,6 +227,25 @@ test.serial('a message that is too large for a dead letter waits in its queue un
   t.like(await status('in'), { deadLetters: 0 });
 });
 
+test.serial('a shovel does not skip a message of a stream that is too large for a dead letter', async (t) => {
+  const { url, control } = rabbitmq as NonNullable<typeof rabbitmq>;
+  await control('eval', 'persistent_term:put(max_message_size, 134217728).');
+  const { admin, client, channel, status } = await startShovels(t, url, {
+    in: { from: { amqp: { url, queue: 'large-stream' } }, to: { topic: 'large' }, backoff: '100ms' },
+  });
+  await channel.assertQueue('large-stream', { arguments: { 'x-queue-type': 'stream' } });
+  for (const size of [1, 17e6, 2]) channel.sendToQueue('large-stream', Buffer.alloc(size));
+  await status('in', (now) => JSON.stringify(now).includes('17000000 bytes is too large'));
+  await admin.alterTopic('large', { settings: { batchBytesMax: 18e6 } });
+  await admin.pauseConnector('in');
+  await admin.resumeConnector('in');
+  const stored = await readUntil(client, 'large', (all) => all.at(-1)?.value?.length === 2);
+  t.deepEqual(
+    stored.map(({ value }) => value?.length),
+    [1, 17e6, 2],
+  );
+});
+
 test.serial('a shovel logs in over TLS, and reports a certificate that it does not trust', async (t) => {
   const authority = issue('test authority');
   const own = issue('node', authority);

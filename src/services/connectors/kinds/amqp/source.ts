@@ -75,6 +75,8 @@ async function consume(
       return;
     }
     for (const message of messages) if (!unstored.includes(message)) channel.ack(message);
+    const last = messages[messages.indexOf(obstacle) - 1];
+    if (last !== undefined) position?.stored(last);
     intake.close();
     lifetime.end(
       new Obstacle(
@@ -88,9 +90,7 @@ async function consume(
     else {
       const { size, properties } = connection.headerOf(message);
       const excess = size > bytesMax ? `the message has ${size} bytes; the limit is ${bytesMax}` : undefined;
-      // A stream keeps a message after its acknowledgement.
-      const canWait = !mayBeStream || message.properties.headers?.['x-stream-offset'] === undefined;
-      intake.add({ ...inbound(message, properties, context), excess, canWait }, message);
+      intake.add({ ...inbound(message, properties, context), excess, canWait: true }, message);
     }
     if (intake.isFull) intake.whenRoom(connection.pause());
   };
