@@ -26,6 +26,7 @@ import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { CoordinatorRecord, Engine, QueueCoordinatorInit } from '../queue-coordinator/engine.ts';
 import type { RequestServices } from '../requests/request-context.ts';
+import { Turns } from './turns.ts';
 
 export interface MirrorInit extends QueueCoordinatorInit {
   readonly schedulerBudget: HeapBudget;
@@ -87,6 +88,8 @@ export class MirrorHost {
   readonly crc32c: Crc32c;
   /** Each frees the memory that a task has charged. A task does not get to that if its actor ends. */
   readonly releases = new Set<() => void>();
+  /** New mirrors are stored one at a time, so that concurrent commands cannot exceed their limit. */
+  readonly creations = new Turns();
   readonly #services: RequestServices;
   readonly #changed: () => void;
   #isChanged = false;

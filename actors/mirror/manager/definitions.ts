@@ -190,6 +190,13 @@ export function storing(host: MirrorHost, name: string): (mirror: Mirror) => Doc
   return (mirror) => ({ key, json: JSON.stringify(mirror), ifVersion });
 }
 
+function checkCreation({ metadata: { documents } }: MirrorHost, name: string): void {
+  if (mirrorNamed(documents, name) !== undefined)
+    throw refusal(`the mirror ${name} exists`, 'Choose another name, or change it with "callboard mirror alter".');
+  if (mirrorsOf(documents).length >= MIRRORS_MAX)
+    throw refusal(`the limit of ${MIRRORS_MAX} mirrors is reached`, 'Delete a mirror that has been promoted.');
+}
+
 /** Changes nothing. `create` stores the mirror. */
 export function* planMirror(
   host: MirrorHost,
@@ -198,11 +205,7 @@ export function* planMirror(
   spec: Omit<MirrorOptions['reverse'], 'dryRun'>,
   origin: Pick<Mirror, 'reverses' | 'runAs'>,
 ): Task<Pick<Validated, 'reversals' | 'notes'> & { create(): Task }> {
-  const { documents } = host.metadata;
-  if (mirrorNamed(documents, name) !== undefined)
-    throw refusal(`the mirror ${name} exists`, 'Choose another name, or change it with "callboard mirror alter".');
-  if (mirrorsOf(documents).length >= MIRRORS_MAX)
-    throw refusal(`the limit of ${MIRRORS_MAX} mirrors is reached`, 'Delete a mirror that has been promoted.');
+  checkCreation(host, name);
   const { tls, sasl, schemas, skipSchemas, ...plain } = spec;
   const write = storing(host, name);
   const draft: Mirror = {
@@ -217,7 +220,9 @@ export function* planMirror(
     true,
     skipSchemas,
   );
-  function* create(): Task {
+  function* store(): Task {
+    // Other mirrors may have been created while the source was checked.
+    checkCreation(host, name);
     yield* run.commit();
     yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
     if (mirror.acls && hadRules)
@@ -228,7 +233,7 @@ export function* planMirror(
       );
     yield* host.write([write(mirror)]);
   }
-  return { reversals, notes, create };
+  return { reversals, notes, create: () => host.creations.run(store()) };
 }
 
 export function* alterMirror(host: MirrorHost, run: Run, before: Mirror, change: Partial<MirrorSpec>): Task {

@@ -1,8 +1,10 @@
-/** Mirrors between two standalone nodes. The tests run side by side, each with a mirror and topics of its own. */
+/**
+ * Mirrors between two standalone nodes. The tests run side by side, each with a mirror and topics of its own, so
+ * together they must stay within MIRRORS_MAX.
+ */
 import test from 'ava';
 import { statusText } from '../../../src/cli/mirror-text.ts';
-import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
-import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
+import { MIRRORS_MAX } from '../../../src/model/mirror/spec.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { AlertEvent } from '../../../src/services/admin/alerts/evaluator.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
@@ -10,15 +12,11 @@ import { contentsOf } from '../../support/backup/support.ts';
 import { apiClient } from '../../support/http.ts';
 import { append, batch } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
-import { caughtUp, problemOf, recordsIn, runCli, site } from '../../support/mirror/support.ts';
-import { fixture } from '../../support/plugins.ts';
+import { caughtUp, commit, problemOf, recordsIn, runCli, site, withWire } from '../../support/mirror/support.ts';
 import { until } from '../../support/until.ts';
 
-const intercepting = (topics: string) => ({
-  plugins: JSON.stringify([{ file: fixture('pass'), options: { topics } }]),
-});
-const old = await site(intercepting('guarded.seen'));
-const own = await site({ 'alerts.intervalMs': 500, ...intercepting('guarded.*') });
+const old = await site();
+const own = await site({ 'alerts.intervalMs': 500 });
 const api = apiClient(own.url);
 const [oldWire, ownWire] = [await Wire.connect(old.kafkaPort), await Wire.connect(own.kafkaPort)];
 test.after.always(async () => {
@@ -31,31 +29,6 @@ async function mirror(name: string, options = {}) {
   await own.mirrors.create(name, { from: old.from, topics: [`${name}*`], ...options });
   await caughtUp(own.client, name);
 }
-
-async function withWire<T>(port: number, work: (wire: Wire) => Promise<T>): Promise<T> {
-  const wire = await Wire.connect(port);
-  return work(wire).finally(() => wire.end());
-}
-
-const commit = (port: number, groupId: string, name: string, committedOffset: number) =>
-  withWire(port, (wire) =>
-    wire.request(offsetCommit, 7, {
-      ...{ groupId, generationIdOrMemberEpoch: -1, memberId: '', groupInstanceId: null },
-      topics: [
-        {
-          name,
-          topicId: '',
-          partitions: [{ partitionIndex: 0, committedOffset, committedLeaderEpoch: 9, committedMetadata: 'm' }],
-        },
-      ],
-    }),
-  );
-
-const committed = (groupId: string) =>
-  withWire(
-    own.kafkaPort,
-    async (wire) => (await wire.request(offsetFetch, 7, { groupId, topics: null }))?.topics[0]?.partitions[0],
-  );
 
 test('a mirror copies records, partitions and settings, and is read-only until it is promoted', async (t) => {
   await old.admin.createTopic('plain', { partitions: 2, settings: { retentionMs: 123_456_789 } });
@@ -187,62 +160,6 @@ test("a source's producer id means nothing here, so the same id may continue at 
   await own.mirrors.promote('ids', { force: true });
   await withWire(own.kafkaPort, (wire) => append(wire, 'ids', from(0, 'ours')));
   t.deepEqual(await recordsIn(own.client, 'ids'), ['0:theirs', '1:ours']);
-});
-
-test('group offsets follow the source up to the end of the copy, until a local client commits', async (t) => {
-  await old.send('offsets', 'a', 'b', 'c');
-  for (const group of ['follows', 'local']) await commit(old.kafkaPort, group, 'offsets', 2);
-  await commit(old.kafkaPort, 'beyond', 'offsets', 99);
-  await mirror('offsets');
-  await commit(own.kafkaPort, 'local', 'offsets', 1);
-  for (const group of ['follows', 'local']) await commit(old.kafkaPort, group, 'offsets', 3);
-  const { notes } = await own.mirrors.promote('offsets');
-  t.like(await committed('follows'), { committedOffset: 3, committedLeaderEpoch: -1, metadata: 'm' });
-  t.like(await committed('local'), { committedOffset: 1 });
-  t.like(await committed('beyond'), { committedOffset: 3 });
-  t.regex(notes.join(), /"local".*commits of its own/);
-});
-
-test("a promotion waits while members here keep their group's offsets from being copied", async (t) => {
-  await old.send('held', 'a', 'b');
-  await mirror('held');
-  await own.send('elsewhere', 'a');
-  const member = own.client.consumer({ group: 'held', topics: 'elsewhere', from: 'begin' });
-  const running = member.run(() => {});
-  await until('the member', async () => (await committed('held')) !== undefined);
-  await commit(old.kafkaPort, 'held', 'held', 2);
-  const progress: string[] = [];
-  const promoted = own.mirrors.promote('held', { timeoutMs: 60_000, onProgress: (doing) => progress.push(doing) });
-  await until('the wait', () => progress.some((doing) => /"held": it has members here/.test(doing)));
-  await Promise.all([member.close(), running]);
-  // Other tests reset groups at the same source, and a mirror of all groups names those resets.
-  t.deepEqual(
-    (await promoted).notes.filter((note) => !note.startsWith('what the source could still undo')),
-    [],
-  );
-  const offsets = await withWire(own.kafkaPort, (wire) =>
-    wire.request(offsetFetch, 7, { groupId: 'held', topics: null }),
-  );
-  t.is(offsets?.topics.find(({ name }) => name === 'held')?.partitions[0]?.committedOffset, 2);
-});
-
-test('verify reports offsets that lag as lag, and other offsets and settings as differences', async (t) => {
-  await old.send('compared', 'a', 'b', 'c');
-  await commit(old.kafkaPort, 'compared', 'compared', 1);
-  await mirror('compared');
-  t.regex((await own.run('status', 'compared')).text, /Records: [\d.]+ s old\nGroup offsets: [\d.]+ s old/);
-  t.regex(await (await fetch(`${own.url}/metrics`)).text(), /mirror_offsets_age_seconds\{.*"compared"/);
-  await own.mirrors.pause('compared');
-  await commit(old.kafkaPort, 'compared', 'compared', 2);
-  const lagging = await own.run('verify', 'compared');
-  t.is(lagging.code, 0);
-  t.regex(lagging.text, /Behind: group "compared" is at 1 in compared\/0, and at 2 .*The copy is behind the source/s);
-  await commit(old.kafkaPort, 'compared', 'compared', 0);
-  await old.admin.alterTopic('compared', { settings: { retentionMs: -1 } });
-  const { equal, stateDifferences } = await own.mirrors.verify('compared');
-  t.false(equal);
-  t.regex(String(stateDifferences), /retentionMs is \d+ here, and -1 at the source,group "compared" is at 1/);
-  t.regex((await own.run('promote', 'compared', '--force')).text, /Records as of .*\nGroup offsets as of /);
 });
 
 test('the status has one line for all places with the same problem', async (t) => {
@@ -406,18 +323,6 @@ test('deletions of records in an idle partition are followed', async (t) => {
   t.deepEqual(await recordsIn(own.client, 'erased'), []);
 });
 
-test('a group that the source deletes loses its copied offsets, unless it is in use here', async (t) => {
-  for (const topic of ['reset', 'reset-too']) await old.send(topic, 'a', 'b');
-  for (const group of ['deleted', 'moved', 'stays']) await commit(old.kafkaPort, group, 'reset', 2);
-  await mirror('reset');
-  for (const group of ['deleted', 'moved']) await until(async () => (await committed(group))?.committedOffset === 2);
-  await commit(own.kafkaPort, 'moved', 'reset-too', 1);
-  for (const group of ['deleted', 'moved']) await old.admin.deleteGroup(group);
-  await own.mirrors.promote('reset', { idleMs: 0 });
-  t.is(await committed('deleted'), undefined);
-  for (const group of ['moved', 'stays']) t.like(await committed(group), { committedOffset: 2 });
-});
-
 test('a promotion waits until the source has been idle for idleMs', async (t) => {
   await old.send('slow', 'a');
   await mirror('slow');
@@ -426,27 +331,15 @@ test('a promotion waits until the source has been idle for idleMs', async (t) =>
   await t.throwsAsync(own.send('slow', 'b'), { code: 'TOPIC_DENIED' });
 });
 
-test('a mirror copies an intercepted topic only if the source has the same interceptor', async (t) => {
-  for (const topic of ['guarded.seen', 'guarded.unseen']) await old.send(topic, 'a');
-  await t.throwsAsync(mirror('guarded'), {
-    message: /guarded.unseen: copying it bypasses the interceptor of plugin pass/,
-  });
-  await mirror('guarded', { topics: ['guarded.seen'] });
-  t.like(await contentsOf(own.client, 'guarded.seen'), [{ value: 'a' }]);
-});
-
-test('a copy waits while only this side has an interceptor for its topic', async (t) => {
-  const [source, standby] = [await site(intercepting('cards')), await site(intercepting('cards'))];
-  t.teardown(() => Promise.all([standby.stop(), source.stop()]));
-  for (const { admin } of [source, standby]) await admin.changePlugin('pass', 'disable');
-  await source.send('cards', 'before');
-  await standby.mirrors.create('cards', { from: source.from });
-  await caughtUp(standby.client, 'cards');
-  await standby.admin.changePlugin('pass', 'enable');
-  await source.send('cards', 'after');
-  t.regex((await problemOf(standby.client, 'cards', 'conflict')).message, /bypasses the interceptor of plugin pass/);
-  t.deepEqual(await recordsIn(standby.client, 'cards'), ['0:before']);
-  await t.throwsAsync(standby.mirrors.promote('cards', { idleMs: 0 }), { message: /cards cannot catch up/ });
-  await source.admin.changePlugin('pass', 'enable');
-  await until(async () => (await recordsIn(standby.client, 'cards')).length === 2, { timeoutMs: 20_000 });
+test('mirrors that are created at the same time cannot exceed their limit', async (t) => {
+  const standby = await site();
+  t.teardown(standby.stop);
+  const outcomes = await Promise.allSettled(
+    Array.from({ length: MIRRORS_MAX + 4 }, (_, index) =>
+      standby.mirrors.create(`many-${index}`, { from: old.from, topics: ['none'] }),
+    ),
+  );
+  const refusals = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.message] : []));
+  t.deepEqual(refusals, Array(4).fill(`the limit of ${MIRRORS_MAX} mirrors is reached`));
+  t.is((await standby.mirrors.list()).length, MIRRORS_MAX);
 });

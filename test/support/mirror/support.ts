@@ -6,6 +6,7 @@ import { cli } from '../../../src/cli/index.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
+import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { testConsole, testDependencies } from '../console.ts';
 import { Wire } from '../kafka/wire.ts';
 import { type NodeOptions, startNode } from '../start.ts';
@@ -41,11 +42,30 @@ export async function site(options: NodeOptions = {}) {
   };
 }
 
+export async function withWire<T>(port: number, work: (wire: Wire) => Promise<T>): Promise<T> {
+  const wire = await Wire.connect(port);
+  return work(wire).finally(() => wire.end());
+}
+
+/** Commits an offset of partition 0 from outside the group. */
+export const commit = (port: number, groupId: string, name: string, committedOffset: number) =>
+  withWire(port, (wire) =>
+    wire.request(offsetCommit, 7, {
+      ...{ groupId, generationIdOrMemberEpoch: -1, memberId: '', groupInstanceId: null },
+      topics: [
+        {
+          name,
+          topicId: '',
+          partitions: [{ partitionIndex: 0, committedOffset, committedLeaderEpoch: 9, committedMetadata: 'm' }],
+        },
+      ],
+    }),
+  );
+
 /** Deletes the records of partition 0 before `offset`, and returns Kafka's error code. */
 export async function trim(kafkaPort: number, name: string, offset: number) {
-  const wire = await Wire.connect(kafkaPort);
   const topics = [{ name, partitions: [{ partitionIndex: 0, offset }] }];
-  const response = await wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }).finally(() => wire.end());
+  const response = await withWire(kafkaPort, (wire) => wire.request(deleteRecords, 1, { topics, timeoutMs: 5_000 }));
   return response?.topics[0]?.partitions[0]?.errorCode;
 }
 
