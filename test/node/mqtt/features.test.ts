@@ -287,6 +287,22 @@ test.serial(
   },
 );
 
+test.serial('wills, which cannot be refused, are retained up to 1 % beyond mqtt.retainedMax', async (t) => {
+  const small = await startMqttNode({ 'mqtt.retainedMax': 200 });
+  t.teardown(() => small.stop());
+  const publisher = await small.connect();
+  for (let name = 0; name < 200; name++) await publisher.publish(`full/${name}`, 'x', { retain: true });
+  t.is(await publisher.publish('full/refused', 'x', { retain: true }), 0x97);
+  const live = await small.subscriber('wills/+');
+  for (const name of ['a', 'b', 'c']) {
+    (await small.connect({ will: { ...willOf(`wills/${name}`), retain: true } })).socket.destroy();
+    await live.take();
+  }
+  const late = await small.subscriber('wills/+');
+  t.deepEqual((await late.take(2)).map((message) => message.split('=')[0]).sort(), ['wills/a', 'wills/b']);
+  await late.expectNothing();
+});
+
 test.serial('the QoS 1 messages that a session loses to a limit raise an alert, unlike those with QoS 0', async (t) => {
   const small = await startMqttNode({ 'mqtt.queuedMessagesMax': 3, 'mqtt.inflightMax': 1 });
   const own = await connect({ server: small.server });
