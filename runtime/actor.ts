@@ -260,8 +260,8 @@ export interface Kind<Init = unknown> {
   /** Maximum number of queued requests. Replies do not count. */
   readonly mailboxMax: number;
   /**
-   * For a kind that is keyed by shard and that earlier releases lack: a spawned kind that they have. Other nodes know the
-   * actors under that kind, because a node cannot reply to one that it does not know.
+   * For a kind that is keyed by shard: the spawned kind under which other nodes know its actors. Release 0.6.0 uses
+   * these names.
    */
   readonly alias?: string;
   /** Schedules these actors last in each turn, so that they can batch the requests of the other actors. */
@@ -331,8 +331,11 @@ export interface Dispute {
  * to an unreachable node are dropped, and watchers get `down` whenever a message may have been lost.
  */
 export interface Peers {
-  /** Sets this node's cluster id, and connects to the seeds and the registered members. Links open with the first call. */
-  connect(cluster: string, seeds: readonly string[], members?: readonly Member[]): void;
+  /**
+   * Sets this node's cluster id, and connects to the seeds and the registered members. Links open with the first call.
+   * @param outdated the members that last ran a release before the previous one.
+   */
+  connect(cluster: string, seeds: readonly string[], members?: readonly Member[], outdated?: readonly NodeId[]): void;
   status(): PeerStatus[];
   /** The disputes of the last few seconds. Only shard 0 has them. */
   disputes(): Dispute[];
@@ -340,7 +343,7 @@ export interface Peers {
   isReachable(node: NodeId): boolean;
   /** The node became unreachable within the last 1.5 s, so clients are probably still failing over. */
   wasJustLost(node: NodeId): boolean;
-  /** The shortest of the last few seconds. Undefined for this node, an unreachable one, and releases up to 0.4. */
+  /** The shortest of the last few seconds. Undefined for this node and an unreachable one. */
   roundTripMs(node: NodeId): number | undefined;
   /** The data link that carries messages to this actor. */
   flowTo(actor: Address<never>): PeerFlow | undefined;

@@ -16,7 +16,6 @@ import {
   explainDiskError,
   FolderError,
   openFolder,
-  raisedIdentities,
   raiseFormat,
 } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
@@ -34,7 +33,6 @@ import { heapFlags } from '../runtime/threads/thread.ts';
 import type { RunningNode } from './cli/index.ts';
 import { partitionFolder } from './core/log/format/paths.ts';
 import { CERTIFICATE_SETTINGS } from './model/certificates.ts';
-import { FOLDER_FORMAT } from './model/features.ts';
 import { parseHostPort } from './model/host-port.ts';
 import { type Epoch, id, type NodeId, type Timestamp } from './model/ids.ts';
 import { SLOW_WRITE_MS } from './model/limits.ts';
@@ -206,7 +204,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     releaseReserveIfFull(settings.data);
     const opened = await openFolder(
       settings.data,
-      { nodeId: settings.node, formatMax: FOLDER_FORMAT },
+      { nodeId: settings.node },
       { clock: new NodeClock(), random: new NodeRandom() },
       fence,
     );
@@ -423,7 +421,6 @@ async function planOf(
     startedAt: id<Timestamp>(brokerNow() + (isClustered(settings) ? Math.max(0, brokerTime().skewMs) : 0)),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
-    raisedIdentities: raisedIdentities(folder, FOLDER_FORMAT),
     direct: refusal === null,
     keyIds: hasEncryptionKeys(settings) ? (await import('./settings/keyring.ts')).readableKeyIds(settings) : [],
     listeners,

@@ -37,7 +37,6 @@ export interface NodeReport {
   readonly impaired?: Impairment | undefined;
   /** The number of files in `set-aside/`, once they have been counted. */
   readonly setAside?: number | undefined;
-  /** Absent for nodes of earlier releases. */
   readonly room?: HeapRoom | undefined;
 }
 
@@ -46,7 +45,7 @@ export interface Standing extends Pick<ClusterNode, 'alive' | 'impaired'> {
   readonly type: 'standing';
   /** The version of that metadata, or 0 if the sender has none. */
   readonly version: number;
-  /** How long the sender's own durable writes take. Absent from earlier releases. */
+  /** How long the sender's own durable writes take. Absent until it has measured one. */
   readonly writeMs?: number;
   /** The sender's own test write is overdue. */
   readonly isWaiting?: boolean;

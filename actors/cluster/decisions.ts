@@ -10,19 +10,13 @@ import { checkMetadataRoom, makeRoom } from '../../src/core/catalog/metadata-roo
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, highestInUse, markedBy, notSupported, supports } from '../../src/model/features.ts';
 import type { HeapAccount, HeapBudget } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { type HeapRoom, leastRoom } from '../../src/model/metadata/heap-size.ts';
-import { needsMerging } from '../../src/model/ordered-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { applyDefaults } from '../../src/model/topic-defaults.ts';
 import { type Decision, decideMutation, type Mutation } from '../catalog/requests.ts';
-
-/** The feature level that a node needs to read what the cluster has stored. */
-const levelInUse = (catalog: Catalog): number =>
-  highestInUse('level', catalog.shared.documents, [...catalog.storedTopics()].some(needsMerging));
 
 /** The budget counts the refusal only if giving up kept topics does not help. */
 type Shortage = Fault & { readonly budget?: HeapBudget };
@@ -47,13 +41,9 @@ export function decideInCluster(
     return withRoom(
       catalog,
       [],
-      (draft) => decideCommand(catalog, draft, message.command, memory, moves),
+      (draft) => decideCommand(draft, message.command, memory, moves),
       () => ({ type: 'clusterChanged', request: message.request, moves }),
     );
-  // A node of an earlier release may have joined since the sender checked.
-  if (message.type === 'writeDocuments' && message.namespace === FORMATS_DOCUMENTS)
-    for (const feature of message.writes.map(markedBy))
-      if (feature && !supports(catalog.shared.cluster, feature)) return { ok: false, fault: notSupported(feature) };
   const room = leastRoom(catalog.shared.cluster.members.flatMap(({ id }) => memory.roomOf(id) ?? []));
   const decision = decideMutation(catalog, message, defaults, now, room);
   if (!decision.ok) return decision;
@@ -102,7 +92,6 @@ function withRoom(
 }
 
 function decideCommand(
-  catalog: Catalog,
   draft: Draft,
   command: ClusterCommand,
   memory: ClusterMemory,
@@ -112,7 +101,6 @@ function decideCommand(
     applyCommand(
       draft,
       command.kind !== 'rebalance' ? command : { kind: 'move', moves: command.dryRun ? [] : moves },
-      command.kind === 'register' ? levelInUse(catalog) : 1,
     ) ?? checkOutcome(draft, command, memory);
   if (command.kind === 'rebalance' && !command.dryRun && draft.info.rebalanceDue)
     draft.info = { ...draft.info, rebalanceDue: false };

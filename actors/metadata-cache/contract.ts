@@ -3,7 +3,6 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { FeatureWith } from '../../src/model/features.ts';
 import type { Epoch, PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
@@ -43,21 +42,12 @@ export type MetadataRequest =
   | { readonly type: 'list'; readonly request: number; readonly withKept?: boolean; readonly ids?: readonly TopicId[] }
   /** → `topics`. Subscribes the sender to changes of all topics, including new ones. */
   | { readonly type: 'follow'; readonly request: number }
-  /** To shard 0: raises the data folder to the feature's format if all nodes support it → {@link FormatRequired}. */
-  | { readonly type: 'requireFormat'; readonly request: number; readonly feature: FeatureWith<'format'> }
   /** To the partition's shard → {@link ReplicaEpoch}. */
   | { readonly type: 'readEpoch'; readonly request: number; readonly partition: PartitionId }
   /** To the partitions' shard → {@link UnusedReport}. */
   | { readonly type: 'checkUnused'; readonly request: number; readonly partitions: readonly PartitionId[] }
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'subscribePartition'; readonly partition: PartitionId };
-
-export interface FormatRequired {
-  readonly type: 'formatRequired';
-  readonly request: number;
-  /** The directory durably has the format, or a higher one. */
-  readonly isRaised: boolean;
-}
 
 export interface UnusedReport {
   readonly type: 'unusedReport';

@@ -19,7 +19,7 @@ import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 import type { MetadataRequest, MetadataResponse, ReplicaEpoch, UnusedReport } from './contract.ts';
 import { MetadataCopy } from './copy.ts';
-import { FolderFormat, type IdentityFile } from './folder-format.ts';
+import { FormatMarkers } from './format-markers.ts';
 import { SharedMetadataUpdater } from './shared.ts';
 import { Subscribers } from './subscribers.ts';
 
@@ -29,7 +29,6 @@ export interface MetadataCacheInit {
   readonly settings?: NodeSettings;
   readonly metadata: ShardMetadata;
   readonly cluster?: { readonly seeds: readonly string[] };
-  readonly raisedIdentities?: readonly IdentityFile[] | undefined;
 }
 
 /**
@@ -70,7 +69,7 @@ class MetadataCache implements Actor<Inbox> {
   readonly #copy: MetadataCopy;
   readonly #shared: SharedMetadataUpdater;
   readonly #subscribers: Subscribers;
-  readonly #format: FolderFormat;
+  readonly #markers: FormatMarkers;
   #queued: Waiting<Exclude<MetadataRequest, { readonly type: 'subscribePartition' }>>[] = [];
   /** Lookups waiting for an auto-creation, by topic name. They share one catalog request. */
   readonly #creating = new Map<string, Waiting<Resolve>[]>();
@@ -87,7 +86,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared = new SharedMetadataUpdater(context, init.metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
-    this.#format = new FolderFormat(context, init.raisedIdentities ?? []);
+    this.#markers = new FormatMarkers(context, init.metadata);
     this.#subscribe();
   }
 
@@ -105,7 +104,6 @@ class MetadataCache implements Actor<Inbox> {
       case 'resolve':
       case 'list':
       case 'follow':
-      case 'requireFormat':
       case 'subscribePartition':
         this.#admit(message, from);
         break;
@@ -136,8 +134,7 @@ class MetadataCache implements Actor<Inbox> {
     if (this.#copy.loaded || message.type === 'watchMetadata' || message.type === 'outage') this.#serve(message, from);
     else if (message.type === 'subscribePartition') this.#partitions.set(message.partition, from);
     else if (this.#queued.length < QUEUED_MAX) this.#queued.push({ message, from });
-    else if (message.type !== 'requireFormat')
-      this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
+    else this.#refuse(message, from, 'OVERLOADED', 'too many lookups are waiting for the catalog');
   }
 
   #serve(message: MetadataRequest, from: Address): void {
@@ -178,9 +175,6 @@ class MetadataCache implements Actor<Inbox> {
         break;
       case 'list':
         this.#list(message.request, from, message.withKept, message.ids);
-        break;
-      case 'requireFormat':
-        this.#format.require(message, this.#init.metadata, from);
         break;
       case 'subscribePartition':
         this.#registerPartition(message.partition, from);
@@ -301,7 +295,7 @@ class MetadataCache implements Actor<Inbox> {
     if (message.type === 'copy' && !message.last) return;
     if (message.type !== 'shared' && this.#init.metadata.registered) this.#firstNewPartition ??= message.nextPartition;
     this.#init.metadata.counts = { topics: this.#copy.size, partitions: this.#copy.partitionCount };
-    this.#format.follow(this.#init.metadata, changes);
+    if (this.#context.shard === 0) this.#markers.writeMissing();
     for (const problem of this.#init.settings?.follow(this.#init.metadata.documents) ?? [])
       if (this.#context.shard === 0) this.#context.log.warn({ problem }, 'a cluster setting cannot apply on this node');
     for (const { topic, gone } of changes) {

@@ -9,9 +9,6 @@ import type { MetadataRequest, MetadataResponse, OutOfService } from './contract
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
 
-/** A controller of release 0.2.0 does not say that a node is stopping, so any without an impairment gets this long. */
-const HANDOVER_MS = 2_000;
-
 export class SharedMetadataUpdater {
   readonly #context: Context;
   readonly #metadata: ShardMetadata;
@@ -39,9 +36,11 @@ export class SharedMetadataUpdater {
       this.#metadata.restore(this.#partialSnapshot.splice(0));
       this.#metadata.loaded = true;
     }
-    const { cluster, documents } = this.#metadata;
-    const isJoining = !cluster.info.formed || !this.#metadata.registered;
-    this.#context.peers?.connect(cluster.info.id, isJoining ? this.#seeds : [], cluster.members);
+    const { cluster, documents, registered } = this.#metadata;
+    const isJoining = !cluster.info.formed || !registered;
+    // Until this node has registered, its metadata may be from before the other nodes were upgraded.
+    const outdated = registered ? cluster.outdatedMembers : [];
+    this.#context.peers?.connect(cluster.info.id, isJoining ? this.#seeds : [], cluster.members, outdated);
     for (const watcher of this.#watchers.values()) this.#notify(watcher);
     for (const [{ namespace, knownVersion }, respond] of this.#longPolls)
       if (documents.version(namespace) !== knownVersion) respond();
@@ -57,7 +56,7 @@ export class SharedMetadataUpdater {
           const hasRestarted = this.#metadata.cluster.nodes.get(id)?.incarnation !== incarnation;
           if (!this.#live.has(id) && !(stopping && hasRestarted)) this.#context.peers?.abandon(id);
         };
-        this.#context.after(impaired ? 0 : stopping ? STOPPING_MS_MAX : HANDOVER_MS, abandon);
+        this.#context.after(stopping && !impaired ? STOPPING_MS_MAX : 0, abandon);
       }
     }
   }

@@ -7,6 +7,7 @@ import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
 import * as zlib from 'node:zlib';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
+import { FOLDER_FORMAT } from '../../src/model/features.ts';
 import type { Clock, Random } from '../ports.ts';
 import { isFull, isVolumeFailure } from './disk-error.ts';
 import { type FolderLock, isLockName, takeLock } from './lock.ts';
@@ -16,10 +17,6 @@ import type { WriteFence } from './write-fence.ts';
 /** Node has it since 20.15. The package is only the fallback, because loading it slows the start. */
 export const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
-/** Every start raises a folder to this format. It gets a higher one only once its data needs that. */
-const STARTED_FORMAT = 2;
-/** A folder keeps this format until {@link raiseFormat} is called, which a node does before its shards start. */
-const INITIAL_FORMAT = 1;
 /** Present in the folder of a cluster node. */
 export const CLUSTER_FILE = 'cluster.json';
 
@@ -47,8 +44,6 @@ export interface DataFolder {
 export interface FolderOwner {
   readonly nodeId: number;
   readonly clusterId?: string;
-  /** The highest format that the owner reads. Default: that of a started folder. */
-  readonly formatMax?: number;
 }
 
 export type FolderRefusal =
@@ -114,7 +109,7 @@ export async function openFolder(
   rejectInaccessibleFiles(full);
   const lock = await lockFolder(full, ports, fence);
   try {
-    const found = readIdentity(full, owner);
+    const found = readIdentity(full);
     if (found !== null) checkIdentity(full, found, owner);
     const identity = found ?? createIdentity(full, owner, ports);
     const opening = numberOpening(full, ports.clock);
@@ -215,18 +210,18 @@ async function lockFolder(
   throw new FolderError('LOCKED', `${folder} is in use by ${holder}. Stop that node, or choose another data folder.`);
 }
 
-function readIdentity(folder: string, { formatMax = STARTED_FORMAT }: FolderOwner): FolderIdentity | null {
+function readIdentity(folder: string): FolderIdentity | null {
   const path = join(folder, IDENTITY_FILE);
   if (!fs.existsSync(path)) return null;
   const text = fs.readFileSync(path, 'utf8');
   const { value, wrong } = readChecked(text, crc32);
   const { format, clusterId, nodeId, created } = value as Partial<Record<keyof FolderIdentity, unknown>>;
-  if (typeof format === 'number' && format > formatMax) throw newerFormat(folder, format, formatMax);
+  if (typeof format === 'number' && format > FOLDER_FORMAT) throw newerFormat(folder, format);
   if (wrong !== null) throw new FolderError('UNREADABLE', `${path}: ${wrong}. Restore it from a backup.`);
   const valid =
     typeof format === 'number' &&
     Number.isInteger(format) &&
-    format >= INITIAL_FORMAT &&
+    format >= 1 &&
     typeof clusterId === 'string' &&
     clusterId !== '' &&
     Number.isSafeInteger(nodeId) &&
@@ -235,10 +230,10 @@ function readIdentity(folder: string, { formatMax = STARTED_FORMAT }: FolderOwne
   return { format, clusterId, nodeId: nodeId as number, created };
 }
 
-function newerFormat(folder: string, format: number, formatMax: number): FolderError {
+function newerFormat(folder: string, format: number): FolderError {
   return new FolderError(
     'NEWER_FORMAT',
-    `${folder} is in format ${format}; this version reads formats up to ${formatMax}. Start a newer version.`,
+    `${folder} is in format ${format}; this version reads formats up to ${FOLDER_FORMAT}. Start a newer version.`,
   );
 }
 
@@ -262,7 +257,7 @@ function createIdentity(
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): FolderIdentity {
   const identity: FolderIdentity = {
-    format: INITIAL_FORMAT,
+    format: FOLDER_FORMAT,
     clusterId: owner.clusterId ?? Buffer.from(random.bytes(16)).toString('base64url'),
     nodeId: owner.nodeId,
     created: new Date(clock.now()).toISOString(),
@@ -271,22 +266,10 @@ function createIdentity(
   return identity;
 }
 
-/** Makes earlier releases refuse the folder. Call it before writing data that they would misread. */
+/** Makes the releases that lack this format refuse the folder. Call it before writing any data. */
 export function raiseFormat({ path, identity }: DataFolder): void {
-  if (identity.format < STARTED_FORMAT)
-    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: STARTED_FORMAT }, crc32));
-}
-
-/** The identity file in each higher format, for a shard to write. */
-export function raisedIdentities(
-  { identity }: DataFolder,
-  formatMax: number,
-): { format: number; path: string; text: string }[] {
-  const from = Math.max(identity.format, STARTED_FORMAT) + 1;
-  return Array.from({ length: formatMax - from + 1 }, (_, index) => {
-    const format = from + index;
-    return { format, path: IDENTITY_FILE, text: checkedText({ ...identity, format }, crc32) };
-  });
+  if (identity.format < FOLDER_FORMAT)
+    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: FOLDER_FORMAT }, crc32));
 }
 
 export function replaceFileDurably(folder: string, name: string, content: string | Uint8Array): void {

@@ -13,6 +13,8 @@ const VERSION = 1;
 export const FRAME_HEADER_BYTES = 48;
 const HELLO_BYTES_MAX = 2_048;
 const SHARDS_MAX = 1_024;
+/** Release 0.6.0 reads these in a hello. */
+const CAPABILITIES = { linksRest: true, echoes: true };
 
 /**
  * `hello` asks for a `welcome`. A `data` frame without payload is a heartbeat. A link that rests responds to it with
@@ -41,13 +43,11 @@ export interface Hello {
   readonly cluster: string;
   /** Digest of `cluster.token`. */
   readonly credential: string;
-  /** False for releases up to 0.3, which expect heartbeats on every link. */
-  readonly linksRest: boolean;
-  /** False for releases up to 0.4, which ignore probes. */
-  readonly echoes: boolean;
-  /** Tells two processes with the same name apart. Releases up to 0.3 send none, which reads as -1. */
+  /** The sender's feature level. Releases up to 0.6.0 send none. */
+  readonly level?: number | undefined;
+  /** Tells two processes with the same name apart. */
   readonly instance: number;
-  /** The receiver is a member of the sender's cluster. Assumed for releases up to 0.3. */
+  /** The receiver is a member of the sender's cluster. */
   readonly claims: boolean;
   /** Only in a `refusal`, whose `name` is that of the refusing node. */
   readonly reason?: string;
@@ -91,7 +91,8 @@ export function readFrameHeader(frame: Uint8Array): FrameHeader | null {
 }
 
 export function handshakeFrame(header: Omit<FrameHeader, 'position' | 'acknowledged'>, hello: Hello): Buffer {
-  const frame = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), Buffer.from(JSON.stringify(hello))]);
+  const payload = Buffer.from(JSON.stringify({ ...hello, ...CAPABILITIES }));
+  const frame = Buffer.concat([Buffer.alloc(FRAME_HEADER_BYTES), payload]);
   return writeFrameHeader(frame, { ...header, position: 0, acknowledged: 0 });
 }
 
@@ -100,21 +101,12 @@ export function readHello(payload: Uint8Array): Hello | null {
   if (payload.length > HELLO_BYTES_MAX) return null;
   try {
     const fields = JSON.parse(Buffer.from(payload).toString());
-    const { name, shards, cluster, credential, linksRest, echoes, instance = -1, claims, reason = '' } = fields;
+    const { name, shards, cluster, credential, level, instance = -1, claims, reason = '' } = fields;
     const hasText = [name, cluster, credential, reason].every((field) => typeof field === 'string');
     const hasShards = Number.isInteger(shards) && shards >= 1 && shards <= SHARDS_MAX;
-    if (!hasText || !hasShards || typeof instance !== 'number') return null;
-    return {
-      name,
-      shards,
-      cluster,
-      credential,
-      linksRest: linksRest === true,
-      echoes: echoes === true,
-      instance,
-      claims: claims !== false,
-      reason,
-    };
+    const hasNumbers = typeof instance === 'number' && (level === undefined || Number.isInteger(level));
+    if (!hasText || !hasShards || !hasNumbers) return null;
+    return { name, shards, cluster, credential, level, instance, claims: claims === true, reason };
   } catch {
     return null;
   }

@@ -42,7 +42,6 @@ export interface LinkOwner {
   readonly buffers: ReceiveBuffers;
   readonly failureTimeoutMs: number;
   hello(to: string): Hello;
-  echoesProbes(node: number): boolean;
   /** Whether the links to this node may have more than the usual window in flight. */
   hasMemoryFor(node: number): boolean;
   /** Returns false if the receiver's mailbox is full; the record is offered again later. */
@@ -118,7 +117,7 @@ export class RemoteLink implements PeerFlow {
   }
 
   get windowBytes(): number {
-    return this.#owner.echoesProbes(this.node) ? this.#window.bytes : USUAL_WINDOW_BYTES;
+    return this.#window.bytes;
   }
 
   get isThin(): boolean {

@@ -10,11 +10,14 @@
  * The receiver refuses a peer in the following cases, and tells the peer the reason:
  *
  * - Its cluster token or its cluster id differs from the receiver's.
+ * - It sends no feature level, and a member is registered with a release before the previous one. Either the peer is
+ *   that member, or it runs the previous release, and that member keeps it at a level that this release cannot serve.
  * - It has an empty data folder, and its id is registered under another name, or another process with its name is
  *   connected.
  * - It has data and a name that is not registered, and another node with its id is connected. Otherwise the node has
  *   moved to a new address, and the controller registers the new name.
  */
+import { FEATURE_LEVEL, tooOldToRoll } from '../../src/model/features.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Address, Dispute, Member, Message, PeerFlow, PeerStatus } from '../actor.ts';
@@ -85,6 +88,7 @@ export class RemoteRouter implements Remote {
   readonly #disputes = new Map<string, Dispute & { readonly at: number }>();
   #names: readonly string[] = [];
   #members: readonly Member[] = [];
+  #outdated: readonly NodeId[] = [];
   #cluster = '';
   #timer: TimerHandle | null = null;
   #tickedAt = 0;
@@ -113,12 +117,10 @@ export class RemoteRouter implements Remote {
         shards: host.shards,
         cluster: this.#cluster,
         credential: options.credential,
-        linksRest: true,
-        echoes: true,
+        level: FEATURE_LEVEL,
         instance: options.incarnationBase,
         claims: this.#members.some(({ name }) => name === to),
       }),
-      echoesProbes: (node) => this.#peers.get(node)?.hello.echoes === true,
       hasMemoryFor: (node) => {
         const bytes = this.#peers.get(node)?.links.reduce((sum, link) => sum + link.inFlightBytes, 0) ?? 0;
         return bytes < IN_FLIGHT_BYTES_MAX / this.#peers.size;
@@ -142,11 +144,18 @@ export class RemoteRouter implements Remote {
     };
   }
 
-  connect(cluster: string, seeds: readonly string[], members: readonly Member[] = []): void {
+  connect(
+    cluster: string,
+    seeds: readonly string[],
+    members: readonly Member[] = [],
+    outdated: readonly NodeId[] = [],
+  ): void {
     this.#cluster = cluster;
     this.#members = members;
+    this.#outdated = outdated;
     this.#names = [...seeds, ...members.map(({ name }) => name)].filter((name) => name !== this.#options.name);
-    for (const peer of this.#peers.values()) if (this.#isOtherCluster(peer.hello)) this.#remove(peer);
+    for (const peer of this.#peers.values())
+      if (this.#isOtherCluster(peer.hello) || this.#isOutdated(peer.hello)) this.#remove(peer);
     if (this.#timer !== null || this.#closed) return;
     this.#owner.transport.open({
       frame: (frame) => this.#receive(frame),
@@ -257,7 +266,7 @@ export class RemoteRouter implements Remote {
     for (const peer of this.#peers.values()) {
       const isWanted = undiscovered.delete(peer.hello.name);
       for (const link of peer.links) {
-        if (isLost(peer) && !this.#isStanding(peer.hello, link.endpoint.shard)) link.giveUp();
+        if (isLost(peer) && !this.#isStanding(link.endpoint.shard)) link.giveUp();
         if (isWanted || !link.suspected) link.tick(now, lateMs);
       }
     }
@@ -273,15 +282,15 @@ export class RemoteRouter implements Remote {
     this.#timer = clock.after(intervalMs, this.#tick);
   };
 
-  #isStanding({ linksRest }: Hello, shard: number): boolean {
-    return !linksRest || shard === 0 || this.#host.shard === 0 || shard === this.#host.shard;
+  #isStanding(shard: number): boolean {
+    return shard === 0 || this.#host.shard === 0 || shard === this.#host.shard;
   }
 
   #restIdleLinks(now: number): void {
     this.#sweptAt = now;
     const idle = new Set<RemoteLink | undefined>();
-    for (const { hello, data } of this.#peers.values())
-      for (const link of data) if (!this.#isStanding(hello, link.endpoint.shard) && link.checkIdle()) idle.add(link);
+    for (const { data } of this.#peers.values())
+      for (const link of data) if (!this.#isStanding(link.endpoint.shard) && link.checkIdle()) idle.add(link);
     // Only heartbeats can tell a watcher that the other shard has died.
     for (const [remote, local] of this.#host.remoteWatches()) {
       if (idle.size === 0) break;
@@ -342,7 +351,7 @@ export class RemoteRouter implements Remote {
         node,
         { name: hello.name, shard, channel },
         this.#heartbeatMs(channel),
-        this.#isStanding(hello, shard),
+        this.#isStanding(shard),
       );
     const data = Array.from({ length: hello.shards }, (_, shard) => link(shard, 'data'));
     const control = this.#host.shard === 0 ? link(0, 'control') : undefined;
@@ -357,6 +366,7 @@ export class RemoteRouter implements Remote {
     if (!accepts(this.#options, hello.credential)) return 'its cluster.token differs';
     if (this.#isOtherCluster(hello))
       return `it belongs to cluster ${hello.cluster} and its peer to ${this.#cluster} (OTHER_CLUSTER); a node joins with an empty data folder`;
+    if (this.#isOutdated(hello)) return tooOldToRoll(this.#outdated);
     const owner = node === this.#host.node ? this.#options.name : this.#members.find(({ id }) => id === node)?.name;
     const isEmpty = hello.cluster === '';
     // A member that has moved to another address brings its data. The controller then registers the new name.
@@ -378,8 +388,6 @@ export class RemoteRouter implements Remote {
   #refuse(header: FrameHeader, hello: Hello, reason: string): void {
     if (hello.claims && this.#isOtherCluster(hello) && accepts(this.#options, hello.credential))
       this.#noteDispute({ name: hello.name, kind: 'claim', detail: hello.cluster });
-    // Releases up to 0.3 do not know the frame.
-    if (hello.instance < 0) return;
     const refusal = { ...hello, name: this.#options.name, reason };
     const frame = handshakeFrame({ ...header, type: 'refusal', node: this.#host.node }, refusal);
     this.#owner.transport.send({ name: hello.name, shard: 0, channel: 'data' }, frame);
@@ -399,6 +407,10 @@ export class RemoteRouter implements Remote {
 
   #isOtherCluster({ cluster }: Hello): boolean {
     return cluster !== '' && this.#cluster !== '' && cluster !== this.#cluster;
+  }
+
+  #isOutdated({ level }: Hello): boolean {
+    return level === undefined && this.#outdated.length > 0;
   }
 
   #remove(peer: Peer): void {

@@ -106,9 +106,42 @@ export type FeatureWith<Column extends keyof Row> = {
 
 export const FORMATS_DOCUMENTS = 'formats';
 
+/** The keys in {@link FORMATS_DOCUMENTS}, each of which stands for a kind of data. Part of the storage format. */
+export const FORMAT_MARKERS: readonly string[] = [
+  '3/hash-exchanges',
+  '3/held-messages',
+  'packed-retained',
+  '4/repeats-and-ids',
+  '5/mirrors',
+  '5/value-filters',
+  '7/spilling',
+  '7/mirror-state',
+  '7/single-sign-on',
+  '7/queue-limits',
+  '7/sealed-options',
+  '7/single-messages',
+  '7/apps',
+  '8/owned-jobs',
+  '8/erasure',
+  '9/dated-jobs',
+  '10/replacements',
+  '10/undo',
+  '10/protection',
+  '10/retired-vhosts',
+  '10/actor-records',
+];
+
 const ROWS: readonly Row[] = Object.values(FEATURES);
 const highest = (column: 'level' | 'format', rows = ROWS): number =>
   Math.max(1, ...rows.map((row) => row[column] ?? 1));
+
+/** The level of the previous release, which is the oldest that can share a cluster with this one. */
+export const PREVIOUS_LEVEL = 10;
+
+export const tooOldToRoll = (nodes: readonly number[]): string =>
+  `${nodes.length > 1 ? 'nodes' : 'node'} ${nodes.join(', ')} last ran a release before 0.6.0, and a cluster can be ` +
+  'upgraded one node at a time only from 0.6.0. Stop all nodes, install the new release on each, and start them. ' +
+  'See docs/guides/upgrading.md#from-an-older-release';
 
 /** The level of this release, and the highest format that it reads. */
 export const FEATURE_LEVEL = highest('level');

@@ -75,7 +75,6 @@ export interface ShardPlan {
   readonly memoryEpoch: Epoch;
   /** Absolute path of the data folder. */
   readonly folder: string;
-  readonly raisedIdentities?: NodeInit['raisedIdentities'];
   readonly direct: boolean;
   readonly keyIds?: readonly string[];
   /** Resolved by the main thread, because all shards listen on the same port. */
@@ -181,7 +180,6 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
       undoKeepMs: current['undo.keepMs'],
       presets: protocols.presets,
     })),
-    raisedIdentities: plan.raisedIdentities,
     startedAt: plan.startedAt,
     boot: plan.boot,
     memoryEpoch: plan.memoryEpoch,

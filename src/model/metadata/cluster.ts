@@ -3,7 +3,7 @@
  * are part of the data format. R1 to R10 are the rules in docs/contributing/replication.md.
  */
 
-import { FEATURE_LEVEL } from '../features.ts';
+import { FEATURE_LEVEL, PREVIOUS_LEVEL } from '../features.ts';
 import type { Epoch, NodeId, PartitionId } from '../ids.ts';
 import type { TopicSettings } from '../topic.ts';
 import type { Impairment } from './health.ts';
@@ -19,11 +19,11 @@ export interface NodeRegistration {
   readonly name: string;
   /** Identifies the data folder. A node that has lost part of its metadata log takes a new value. */
   readonly directory: string;
-  /** A number that rises with each start of the process. Absent for nodes of earlier releases. */
+  /** A number that rises with each start of the process. Absent in old registrations. */
   readonly start?: number | undefined;
   /** A random value for each running shard, by which the shard recognizes its own registration (R1). */
   readonly shardTokens: readonly string[];
-  /** The replicas that fit in the heap of one shard. Absent for nodes of earlier releases, which have no limit. */
+  /** The replicas that fit in the heap of one shard. Absent in old registrations. */
   readonly shardReplicasMax?: number | undefined;
   readonly rack: string;
   readonly version: string;
@@ -84,7 +84,7 @@ export interface PartitionGroup {
   readonly inSync: readonly NodeId[];
   /** Data may have been lost, so recovery needs a response from every member. */
   readonly unclean: boolean;
-  /** See {@link losslessSince}. A controller of release 0.2.0 does not update it, which `version` reveals. */
+  /** See {@link losslessSince}. In a record of release 0.2.0 it may be stale, which `version` reveals. */
   readonly lossless?: { readonly since: number; readonly version: number };
 }
 
@@ -171,9 +171,14 @@ export class ClusterState {
     return [...this.nodes.values()].filter(({ state }) => state !== 'removed').sort((a, b) => a.id - b.id);
   }
 
-  /** The highest feature level that every node supports. */
+  /** The highest feature level that every node supports. An outdated member can return only after an upgrade. */
   get featureLevel(): number {
-    return Math.min(FEATURE_LEVEL, ...this.members.map((node) => node.featureLevel));
+    return Math.max(PREVIOUS_LEVEL, Math.min(FEATURE_LEVEL, ...this.members.map((node) => node.featureLevel)));
+  }
+
+  /** The members that last ran a release before the previous one. */
+  get outdatedMembers(): NodeId[] {
+    return this.members.filter(({ featureLevel }) => featureLevel < PREVIOUS_LEVEL).map(({ id }) => id);
   }
 
   partitionsOf(group: number): ReadonlySet<PartitionId> {

@@ -21,7 +21,6 @@ import {
   type StoredWrite,
 } from '../../core/raft/file-format.ts';
 import { RaftLog } from '../../core/raft/log.ts';
-import { FOLDER_FORMAT } from '../../model/features.ts';
 import { CATALOG_PARTITION } from '../../model/ids.ts';
 import { readWrites, replayCatalog } from './folder-metadata.ts';
 
@@ -36,11 +35,7 @@ export async function recoverQuorum(path: string, apply: boolean): Promise<Quoru
   if (!existsSync(file))
     throw new Error(`${path} is not the data folder of a cluster node: it has no ${METADATA_LOG_PATH}`);
   const { nodeId } = JSON.parse(readFileSync(join(path, 'node.json'), 'utf8'));
-  const folder = await openFolder(
-    path,
-    { nodeId, formatMax: FOLDER_FORMAT },
-    { clock: new NodeClock(), random: new NodeRandom() },
-  );
+  const folder = await openFolder(path, { nodeId }, { clock: new NodeClock(), random: new NodeRandom() });
   try {
     const writes = readWrites(path);
     const log = new RaftLog(writes);

@@ -121,23 +121,6 @@ for (const batchBytes of [50_000, MB])
     t.true(ms < (1.5 * 1_000 * total) / cluster.network.bytesPerS, `${ms} ms`);
   });
 
-test('links to a release that ignores probes keep a window of 1 MiB', (t) => {
-  const links = new Links(1, 100);
-  const { cluster } = links;
-  const { observe } = cluster.network;
-  links.emptyFollower();
-  cluster.network.observe = (from, shard, to, frame) => {
-    observe?.(from, shard, to, frame);
-    if (![from, to.name].includes(links.follower.name)) return;
-    frame[3] = frame[10] = 0;
-    if (frame.includes('"echoes"')) frame.write('x', frame.indexOf('echoes'));
-  };
-  cluster.start(links.follower);
-  links.awaitHealth();
-  links.produce(16, MB / 4);
-  t.is(Math.round(Math.max(...links.frames.map(({ at }) => links.bytesIn(at, 100))) / MB), 1);
-});
-
 for (const roundTripMs of [2, 200])
   test(`the window opens within four round trips on a fast link whose round trip has risen to ${roundTripMs} ms`, (t) => {
     const links = new Links(1, 0);

@@ -6,6 +6,7 @@ import { finalGroup, place, planRebalance } from '../../../src/core/catalog/clus
 import { Reconciler } from '../../../src/core/catalog/cluster/reconciler.ts';
 import { atOnce } from '../../../src/core/catalog/cluster/steps.ts';
 import { Absences, nodeOfServer, wantedVoters } from '../../../src/core/catalog/cluster/voters.ts';
+import { FEATURE_LEVEL, PREVIOUS_LEVEL, tooOldToRoll } from '../../../src/model/features.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
 import {
   ClusterState,
@@ -55,7 +56,7 @@ function controller(racks: string, replicas: number, storage: StorageClass = 'fs
       ...identity,
       shardTokens: [String(state.info.version)],
       version: '',
-      featureLevel: 1,
+      featureLevel: PREVIOUS_LEVEL,
       endpoints: {},
       ...given,
     };
@@ -242,9 +243,12 @@ test('the partitions of a topic reach every shard of every node, also if they ar
 
 test('a newer node may join, but not an older one or a stranger with a taken id', (t) => {
   const { state, register } = controller('aaa', 3);
-  t.is(register(1, { featureLevel: 2 }), null);
-  t.is(state.featureLevel, 1);
-  t.is(register(2, { featureLevel: 0 })?.code, 'UNSUPPORTED_VERSION');
+  t.is(register(1, { featureLevel: FEATURE_LEVEL }), null);
+  t.is(state.featureLevel, PREVIOUS_LEVEL);
+  t.like(register(2, { featureLevel: PREVIOUS_LEVEL - 1 }), {
+    code: 'UNSUPPORTED_VERSION',
+    message: tooOldToRoll([2]),
+  });
   t.regex(register(2, { name: 'stranger', directory: 'other' })?.message ?? '', /belongs to n2/);
 });
 

@@ -1,6 +1,7 @@
 /** Turns the commands of nodes and operators into changes of the cluster state. */
 import { unreachable } from '../../../model/assert.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
+import { PREVIOUS_LEVEL, tooOldToRoll } from '../../../model/features.ts';
 import { FIRST_USER_PARTITION, type NodeId } from '../../../model/ids.ts';
 import { nodesOf, type PartitionGroup, wentBack, writeQuorum } from '../../../model/metadata/cluster.ts';
 import type { ClusterCommand, RequestedMove } from '../../../model/metadata/cluster-commands.ts';
@@ -9,18 +10,14 @@ import { checkReplicas, finalGroup } from './placement.ts';
 
 type Command<Kind> = ClusterCommand & { readonly kind: Kind };
 
-/**
- * After a fault the draft must be discarded. A rebalance arrives here as the moves of its plan.
- * @param levelInUse the feature level that the topics need. A node of that level may join a newer cluster.
- */
+/** After a fault the draft must be discarded. A rebalance arrives here as the moves of its plan. */
 export function applyCommand(
   draft: Draft,
   command: Exclude<ClusterCommand, { readonly kind: 'rebalance' }>,
-  levelInUse = 1,
 ): Fault | null {
   switch (command.kind) {
     case 'register':
-      return register(draft, command, levelInUse);
+      return register(draft, command);
     case 'newEpoch': {
       const assignment = draft.assignment(command.partition);
       if (assignment && draft.base.placementOf(command.partition)?.epoch === command.epoch)
@@ -64,11 +61,7 @@ export function canTakeOver(draft: Draft, group: PartitionGroup, node: NodeId): 
   return draft.isFit(node) && group.members.includes(node) && group.inSync.includes(node);
 }
 
-function register(
-  draft: Draft,
-  { node, hostCrashed, starts = [] }: Command<'register'>,
-  levelInUse: number,
-): Fault | null {
+function register(draft: Draft, { node, hostCrashed, starts = [] }: Command<'register'>): Fault | null {
   const before = draft.nodes.get(node.id);
   const isNewDirectory = before?.directory !== node.directory;
   if (before?.state === 'removed' && !isNewDirectory)
@@ -78,8 +71,7 @@ function register(
       'INVALID_REQUEST',
       `node id ${node.id} belongs to ${before.name}; start this node with another --node`,
     );
-  if (node.featureLevel < Math.min(draft.base.featureLevel, levelInUse))
-    return fault('UNSUPPORTED_VERSION', `the cluster uses feature level ${draft.base.featureLevel}; upgrade this node`);
+  if (node.featureLevel < PREVIOUS_LEVEL) return fault('UNSUPPORTED_VERSION', tooOldToRoll([node.id]));
   if (!isNewDirectory && before?.shardTokens.join() === node.shardTokens.join()) return null;
   // The entry is the evidence from which the node learns that it must take a new identity. It also rejects the delayed
   // registration of an earlier start.

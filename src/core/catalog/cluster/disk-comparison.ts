@@ -35,7 +35,7 @@ export class DiskComparison {
     this.#reports.set(node, { ms, at: now });
   }
 
-  /** @param isVeryLong the write counts as slow even if no other node reports its disk, as earlier releases do not. */
+  /** @param isVeryLong the write counts as slow even if no other node reports its disk. */
   measured(ms: number, isVeryLong: boolean, now: number): void {
     this.#recent = [...this.#recent.slice(-2), ms];
     for (const [node, { at }] of this.#reports) if (now - at > REPORT_AGE_MS_MAX) this.#reports.delete(node);

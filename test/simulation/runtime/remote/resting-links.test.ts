@@ -301,11 +301,3 @@ test('every shard notices a lost node within the timeout, and only standing link
   nodes.advance(10);
   t.is(nodes.typesAt('2.2').at(-1), 'back');
 });
-
-test('no link to a node of an earlier release rests', (t) => {
-  const nodes = new Nodes(2);
-  nodes.network.observe = (_from, _shard, _to, frame) =>
-    frame.includes('linksRest') && frame.write('x', frame.indexOf('linksRest'));
-  nodes.start(3).advance(10 * IDLE_MS);
-  t.is(nodes.linksUsedIn(TICK_MS).filter((link) => link.endsWith('data')).length, 2 * 3 * 3);
-});
