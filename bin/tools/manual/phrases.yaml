@@ -518,6 +518,7 @@ guides/upgrading:
   top: [upgrade to a new version, check which version is running, update the broker, install the latest release]
   a-cluster: [rolling upgrade, zero downtime upgrade, rolling restart, restart nodes one at a time,
     apply a config change to a cluster]
+  from-an-older-release: [skip a release, last ran a release before]
   feature-levels: [mixed versions in a cluster]
   going-back: [downgrade, roll back to the previous version]
   notes-on-earlier-releases: [release notes, breaking changes, what changed in a release, what is new]
