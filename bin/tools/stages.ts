@@ -5,13 +5,12 @@ import { isAbsolute, join, matchesGlob, relative } from 'node:path';
 export interface Stage {
   readonly name: string;
   readonly summary: string;
-  /** How many files run at once for each core. Files that wait for timers or disks share a core. */
+  /** How many files run at once for each core, if the stage runs alone. Files that wait for timers or disks share a core. */
   readonly filesPerCore: number;
 }
 
 const CLUSTERS_PER_CORE = 0.5;
 
-/** In the order in which they run, cheapest first. */
 export const STAGES: readonly Stage[] = [
   { name: 'unit', summary: 'state machines, codecs and single actors', filesPerCore: 2 },
   { name: 'smoke', summary: 'a few simulation seeds, a real kill and a real failover', filesPerCore: 1.5 },
@@ -41,8 +40,30 @@ export const testFiles = (): string[] =>
 export const stageOf = (file: string): Stage | undefined =>
   STAGES.find(({ name }) => file.startsWith(`test/${name}/`) && file.endsWith('.test.ts') && !file.includes('/_'));
 
-export const filesPerCoreOf = (file: string): number =>
-  file.startsWith(SLOW_CLUSTERS) ? CLUSTERS_PER_CORE : (stageOf(file)?.filesPerCore ?? 1);
+export interface Queue {
+  readonly files: readonly string[];
+  readonly filesPerCore: number;
+}
+
+/**
+ * The files of all stages share one queue, so that those which wait overlap those which compute. Simulations run at a
+ * low priority and use only the time that the others leave, so they get places of their own in a mixed queue.
+ */
+export function queuesOf(all: readonly string[]): Queue[] {
+  const { files = [], slowClusters = [] } = Object.groupBy(all, (file) =>
+    file.startsWith(SLOW_CLUSTERS) ? 'slowClusters' : 'files',
+  );
+  const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
+  const mostPerCore = (isSimulation: boolean): number =>
+    Math.max(
+      0,
+      ...stages.filter(({ name }) => (name === 'simulation') === isSimulation).map((stage) => stage.filesPerCore),
+    );
+  return [
+    { files, filesPerCore: mostPerCore(false) + mostPerCore(true) },
+    { files: slowClusters, filesPerCore: CLUSTERS_PER_CORE },
+  ].filter((queue) => queue.files.length > 0);
+}
 
 /**
  * A subject is a folder, a file or a word of their names, such as `mqtt` or `actors/journal`. A path or a glob that

@@ -1,9 +1,15 @@
-/** Runs stages of the tests, and prints their durations: `test.ts quick|subject|STAGE [SUBJECT…] [AVA's options]`. */
-import { availableParallelism } from 'node:os';
+/**
+ * Runs the files of one or more stages in one queue, and prints what they cost:
+ * `test.ts quick|subject|STAGE[,STAGE…] [SUBJECT…] [AVA's options]`.
+ */
+import { mkdtempDisposableSync } from 'node:fs';
+import { availableParallelism, tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { runStep } from './run-step.ts';
-import { filesPerCoreOf, isAbout, QUICK_STAGES, STAGES, type Stage, stageOf, testFiles } from './stages.ts';
+import { isAbout, QUICK_STAGES, queuesOf, STAGES, type Stage, stageOf, testFiles } from './stages.ts';
 import { AVA } from './tasks.ts';
+import { describeTimes, keepTimes, readTimes } from './test-times.ts';
 
 /** Something whose duration is reported, with the arguments of its runs of Node, which work side by side. */
 interface Part {
@@ -30,6 +36,7 @@ const commandsOf = (stages: readonly Stage[]): string =>
   [
     ...stages.map(({ name, summary }) => `  npm run test:${name.padEnd(17)}${summary}`),
     '  npm run test:hosts            faults of disks and links between network namespaces; needs root',
+    '  npm run test:stages -- a,b    several stages in one queue',
     '  npm run test:subject -- mqtt  one subject in every stage',
   ].join('\n');
 
@@ -76,7 +83,9 @@ function selectFiles(scope: string, subjects: readonly string[]): string[] {
     refuse(
       `No stage runs ${stray.join(', ')}. A test's path is test/STAGE/SUBJECT/NAME.test.ts, where no name begins with _.`,
     );
-  const stages = scope === 'quick' ? QUICK_STAGES : scope === 'subject' ? STAGES.map(({ name }) => name) : [scope];
+  const names = STAGES.map(({ name }) => name);
+  const stages = scope === 'quick' ? QUICK_STAGES : scope === 'subject' ? names : scope.split(',');
+  for (const stage of stages) if (!names.includes(stage)) refuse(`There is no stage "${stage}".`);
   const inScope = all.filter((file) => stages.includes(stageOf(file)?.name ?? ''));
   if (subjects.length === 0) return scope === 'subject' ? refuse('Name a subject.') : inScope;
   const filesAbout = (subject: string): string[] => {
@@ -94,24 +103,24 @@ function avaArgs(files: readonly string[], perCore: number, options: readonly st
   return [AVA, ...files, `--concurrency=${atOnce}`, ...(isLong ? ['--timeout=30m'] : []), ...options];
 }
 
-function stagePart(stage: Stage, files: readonly string[]): Part {
-  const lanes = Map.groupBy(
-    files.filter((file) => stageOf(file) === stage),
-    filesPerCoreOf,
-  );
-  return { name: stage.name, runs: [...lanes].map(([perCore, lane]) => avaArgs(lane, perCore, [])) };
-}
-
-/** An option such as --match must see all files at once, or it would fail in each stage that has no such test. */
-function singlePart(files: readonly string[], options: readonly string[]): Part {
+/** An option such as --match must see all files at once, or it would fail in each queue that has no such test. */
+function testsPart(files: readonly string[], options: readonly string[]): Part {
+  const queues = queuesOf(files);
+  const perCore = Math.min(...queues.map(({ filesPerCore }) => filesPerCore));
+  const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
   return {
-    name: [...new Set(files.map((file) => stageOf(file)?.name))].join(', '),
-    runs: [avaArgs(files, Math.min(...files.map(filesPerCoreOf)), options)],
+    name: stages.map(({ name }) => name).join(', '),
+    runs:
+      options.length > 0
+        ? [avaArgs(files, perCore, options)]
+        : queues.map((queue) => avaArgs(queue.files, queue.filesPerCore, [])),
   };
 }
 
 /** Stops at the first part that fails, and returns its exit code. */
 async function runParts(parts: readonly Part[]): Promise<number> {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'callboard-times-'));
+  const env = { TEST_TIMES: join(folder.path, 'times.tsv') };
   const lines: string[] = [];
   let code = 0;
   for (const { name, runs } of parts) {
@@ -121,11 +130,13 @@ async function runParts(parts: readonly Part[]): Promise<number> {
     }
     console.error(`\n== ${name}`);
     const startedAt = performance.now();
-    code = Math.max(...(await Promise.all(runs.map((args) => runStep({ args })))));
+    code = Math.max(...(await Promise.all(runs.map((args) => runStep({ args, env })))));
     const seconds = Math.round((performance.now() - startedAt) / 1_000);
     lines.push(`  ${name.padEnd(11)} ${code === 0 ? 'passed' : 'FAILED'} in ${seconds} s`);
   }
-  console.error(`\n${lines.join('\n')}`);
+  const times = readTimes(env.TEST_TIMES);
+  keepTimes(times);
+  console.error(`\n${describeTimes(times)}\n\n${lines.join('\n')}`);
   return code;
 }
 
@@ -133,14 +144,11 @@ async function main([scope = '', ...words]: string[]): Promise<number> {
   for (const name of ['TEST_CI', 'TEST_SLOW'])
     if (process.env[name] === '1') refuse(`${name} does not select tests. Unset it, and run a stage or .ci/run.`);
   const { subjects, options } = parseWords(words);
-  const files = selectFiles(scope, subjects);
-  const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
-  if (stages.length === 0) refuse(`There is no stage "${scope}".`);
-  const parts = options.length > 0 ? [singlePart(files, options)] : stages.map((stage) => stagePart(stage, files));
+  const tests = testsPart(selectFiles(scope, subjects), options);
   if ((await runStep({ args: ['src/portal/build.js'] })) !== 0) return 1;
-  if (scope !== 'quick') return runParts(parts);
+  if (scope !== 'quick') return runParts([tests]);
 
-  const code = await runParts([...CHECKS, ...parts]);
+  const code = await runParts([...CHECKS, tests]);
   const others = STAGES.filter(({ name }) => !QUICK_STAGES.includes(name));
   console.error(`\nThe other stages, which docs/contributing/testing.md describes:\n${commandsOf(others)}`);
   return code;

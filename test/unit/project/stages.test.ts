@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { parse } from 'yaml';
-import { isAbout, QUICK_STAGES, ROOT, STAGES, stageOf, testFiles } from '../../../bin/tools/stages.ts';
+import { isAbout, QUICK_STAGES, queuesOf, ROOT, STAGES, stageOf, testFiles } from '../../../bin/tools/stages.ts';
 import { TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
 import { takeSlots } from '../../support/slots.ts';
@@ -72,14 +72,25 @@ test('a subject runs in its stage, and a failure sets the exit code', (t) => {
   const passed = run(['subject', 'group/hash']);
   t.is(passed.status, 0, passed.stderr);
   t.regex(passed.stderr, /unit +passed in \d+ s/);
+  t.regex(read('test-times.tsv'), /^[\d.]+\t[\d.]+\ttest\/unit\/group\/hash.test.ts$/m);
   const failed = run(['unit', 'group/hash', '--match', 'no such title']);
   t.is(failed.status, 1);
   t.regex(failed.stderr, /unit +FAILED/);
 });
 
+test('stages share one queue, in which simulations get places of their own', (t) => {
+  const perCore = (...folders: string[]) =>
+    queuesOf(folders.map((folder) => `test/${folder}/a.test.ts`)).map(({ filesPerCore }) => filesPerCore);
+  t.deepEqual(perCore('cluster'), [0.5]);
+  t.deepEqual(perCore('simulation'), [1]);
+  t.deepEqual(perCore('cluster', 'node', 'external', 'simulation'), [3]);
+  t.deepEqual(perCore('slow', 'slow/cluster'), [1, 0.5]);
+});
+
 test('a selection that would run nothing is refused', (t) => {
   for (const [{ status, stderr }, message] of [
     [run(['subject']), /Name a subject/],
+    [run(['unit,nodes']), /There is no stage "nodes"/],
     [run(['unit', 'mqtt', 'mqqt']), /No test file in unit matches "mqqt"/],
     [run(['unit', 'mqtt', '--serial', 'mqqt']), /matches "mqqt"/],
     [run(['unit', 'mqtt', '--grep', 'will']), /Unknown option '--grep'/],
