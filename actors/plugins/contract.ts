@@ -46,8 +46,8 @@ export interface PluginChange {
 /** → the status of the plugins. The host repeats the call on every node with `local` set. */
 export interface ManageCall {
   readonly kind: 'manage';
-  /** `check` loads a file without starting it → its manifest. `names` → those of the plugins, with the connectors'. */
-  readonly action: PluginAction | 'check' | 'names' | 'prepare' | 'try' | 'commit' | 'abort';
+  /** `names` → the names of the plugins, with the connectors'. */
+  readonly action: PluginAction | 'names' | 'prepare' | 'try' | 'commit' | 'abort';
   /** Set for the last four actions. */
   readonly change?: PluginChange;
   /** A reload leaves the plugin running if its code is the same. */
@@ -151,10 +151,8 @@ export type PluginGatewayRequest =
       | { readonly type: 'finishWork'; readonly caller: Caller; readonly outcome: PluginOutcome }
       | { readonly type: 'followTopics' }
       | { readonly type: 'report'; readonly report: PluginReport }
-      /** → the `ActorStatus[]` of the last report. From feature level 4 on. */
+      /** → the `ActorStatus[]` of the last report. */
       | { readonly type: 'describePlugins' }
-      /** → the cluster's feature level. */
-      | { readonly type: 'featureLevel' }
       /** → the cluster's id, or that of a standalone node. */
       | { readonly type: 'clusterId' }
       /** → `NodeId[]` */

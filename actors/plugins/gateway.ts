@@ -8,7 +8,6 @@ import type { Refused } from '../../runtime/ask.ts';
 import { appOfTopic } from '../../src/model/app.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { FEATURES } from '../../src/model/features.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Sample } from '../../src/model/metrics.ts';
@@ -34,11 +33,6 @@ type Inbox = PluginGatewayRequest | TopicEventsMessage | Down | Refused | Contin
 
 const QUEUE_BYTES_MAX = 64 * MIB;
 const CALL_OVERHEAD_BYTES = 1_024;
-const METRIC_LEVELS: Partial<Record<Sample[0], number>> = {
-  plugin_failing: FEATURES.addedPlugins.level,
-  connector_failing: FEATURES.connectors.level,
-  connector_messages: FEATURES.connectors.level,
-};
 const NO_BYTES = new Uint8Array(0);
 
 type GatewayInit = WithMetadata & {
@@ -100,9 +94,7 @@ class PluginGateway implements Actor<Inbox> {
   }
 
   metrics(emit: (...sample: Sample) => void): void {
-    // A node of an earlier release cannot sample a metric that it does not know.
-    const { featureLevel } = this.#metadata.cluster;
-    for (const sample of this.#report.samples) if (featureLevel >= (METRIC_LEVELS[sample[0]] ?? 0)) emit(...sample);
+    for (const sample of this.#report.samples) emit(...sample);
   }
 
   inspect(): unknown {
@@ -157,9 +149,6 @@ class PluginGateway implements Actor<Inbox> {
         break;
       case 'findGuards':
         this.#respond(caller, ok(this.#plugins ? this.#plugins.guardsOf(message.topics) : []));
-        break;
-      case 'featureLevel':
-        this.#respond(caller, ok(metadata.cluster.featureLevel));
         break;
       case 'leads':
         this.#respond(caller, ok(metadata.leads(message.partition)));

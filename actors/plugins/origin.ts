@@ -16,7 +16,7 @@ export const connectionOrigin = (
   address: originOf({ remote }).address,
 });
 
-/** For a will, and for a message whose connection runs an earlier release. */
+/** For a will, and for a message that has no origin of its own. */
 export const mqttOrigin = (clientId: string, user = ANONYMOUS, address = ''): RecordOrigin => ({
   protocol: 'mqtt',
   user,

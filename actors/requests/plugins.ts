@@ -4,10 +4,8 @@ import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { CLUSTER } from '../../src/model/access.ts';
 import { componentsOf, groupOfPlugin, startCommandOf } from '../../src/model/components.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
-import { BROKER_ORIGIN, type PluginStatus } from '../../src/model/plugins.ts';
+import { BROKER_ORIGIN, type PluginStatus, withPluginState } from '../../src/model/plugins.ts';
 import { withoutExpiry } from '../../src/model/principal.ts';
-import { withStalledState } from '../../src/model/stalls.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
 import type { CheckActorsRequest, PluginsRequest } from '../../src/requests/plugins.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
@@ -54,13 +52,11 @@ function denySender({ security, principal }: RequestContext, request: Delayed): 
 }
 
 export function pluginsCall(context: RequestContext, request: PluginsRequest, done: Done): void {
-  const { plugins, actor, metadata } = context;
+  const { plugins, actor } = context;
   const { action, name, file, options, validateOnly } = request;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
   else if (validateOnly && action !== 'remove')
     refuse(done, fault('INVALID_REQUEST', `validateOnly needs the action remove, got ${action}`));
-  else if ((action === 'add' || action === 'remove') && !supports(metadata.cluster, 'addedPlugins'))
-    refuse(done, notSupported('addedPlugins'));
   else
     plugins.call<PluginStatus[]>(
       actor,
@@ -68,7 +64,7 @@ export function pluginsCall(context: RequestContext, request: PluginsRequest, do
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>
         result.ok
-          ? done({ call: 'plugins', plugins: result.value.map(withStalledState) }, NO_HOLDS)
+          ? done({ call: 'plugins', plugins: result.value.map(withPluginState) }, NO_HOLDS)
           : refuse(done, result.fault),
     );
 }
@@ -80,7 +76,6 @@ export function checkActorsCall(context: RequestContext, request: CheckActorsReq
 }
 
 function actorsRefusal({ metadata }: RequestContext, { name, action }: CheckActorsRequest): Fault | null {
-  if (!supports(metadata.cluster, 'actorRecords')) return notSupported('actorRecords');
   // A message waits in the inbox for a plugin that is stopped, but a change would expire.
   if (action === 'requestIds') return null;
   const plugin = componentsOf(metadata.documents).declaredFor(groupOfPlugin(name));
@@ -102,11 +97,8 @@ export function connectorsCall(
   { action, name, test, setAside }: ConnectorsRequest,
   done: Done,
 ): void {
-  const { plugins, actor, metadata } = context;
+  const { plugins, actor } = context;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
-  else if (!supports(metadata.cluster, 'connectors')) refuse(done, notSupported('connectors'));
-  else if ((action === 'setAside' || action === 'replay') && !supports(metadata.cluster, 'connectorRepairs'))
-    refuse(done, notSupported('connectorRepairs'));
   else
     plugins.call<Omit<ConnectorsReply, 'call'>>(
       actor,

@@ -60,7 +60,6 @@ export const HOT_FOR_MS = 20_000;
 
 /**
  * An actor's record is the JSON array `[alarm, version, state, retry, extra]`, without the last two if they are absent.
- * `extra` needs data format 10.
  */
 export interface ActorRecord {
   /** The alarm that has no name and does not repeat, or 0. A delay is positive, in steady time. A date is negative, in Unix ms. */
@@ -112,12 +111,12 @@ export interface ActorFailure {
 /** JSON.stringify writes no line breaks, so a record can be split here without parsing its state. */
 const MARK = '\n,';
 
-export const needsNewFormat = ({ extra }: ActorRecord): boolean =>
+const hasExtra = ({ extra }: ActorRecord): boolean =>
   extra !== undefined && (extra.alarms ?? extra.held ?? extra.changes ?? extra.failure) !== undefined;
 
 export function encodeActor(record: ActorRecord): string {
   const { alarm, version, state, retry, extra } = record;
-  if (needsNewFormat(record))
+  if (hasExtra(record))
     return `[${alarm},${version},${state}${MARK}${JSON.stringify(retry ?? null)},${JSON.stringify(extra)}]`;
   return `[${alarm},${version},${state}${retry === undefined ? '' : MARK + JSON.stringify(retry)}]`;
 }

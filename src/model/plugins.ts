@@ -3,7 +3,7 @@ import { failed, ok, type Result } from './faults.ts';
 import { isRecord, tryParseJson } from './json.ts';
 import { KIB } from './limits.ts';
 import type { MqttEvent } from './mqtt/events.ts';
-import { withoutStalledState, withStalledState } from './stalls.ts';
+import { withStalledState } from './stalls.ts';
 import { isInternal } from './topic.ts';
 
 export const PLUGIN_STATES = [
@@ -93,11 +93,10 @@ export interface PluginStatus {
   readonly onFailure: 'open' | 'closed';
   /** Resident memory of its process. */
   readonly memoryBytes: number;
-  // This and the next two are absent from earlier releases.
   /** It was added at run time, and not by the `plugins` setting. */
-  readonly added?: boolean;
+  readonly added: boolean;
   /** How many partitions its consumer reads on this node. */
-  readonly partitions?: number;
+  readonly partitions: number;
   /** Up to ten partitions that make no progress, each with the reason. */
   readonly stalled?: readonly string[];
   /** Since when the first of those has made no progress, in Unix ms. Absent if there are none. */
@@ -110,15 +109,11 @@ export interface PluginStatus {
   readonly waiting?: string;
 }
 
-/** Reverses {@link withProcessState}. */
+/** Derives `stalled` and `waiting` from a host's report. */
 export function withPluginState(sent: PluginStatus): PluginStatus {
   const status = withStalledState(sent);
   return status.state === 'running' && status.waiting !== undefined ? { ...status, state: 'waiting' } : status;
 }
-
-/** Like `stalled`, the state `waiting` is sent as `running`, because clients up to 0.5.0 would refuse it. */
-export const withProcessState = (status: PluginStatus): PluginStatus =>
-  status.state === 'waiting' ? { ...status, state: 'running' } : withoutStalledState(status);
 
 export type BrokerEvent =
   | MqttEvent

@@ -8,16 +8,9 @@ interface Status {
   readonly stalledSince?: number;
 }
 
-/** Reverses {@link withoutStalledState}. */
+/** A host reports the state of its process, which is `running` while the work stalls. */
 export const withStalledState = <T extends Status>(status: T): T =>
   status.state === 'running' && status.stalledSince !== undefined ? { ...status, state: 'stalled' } : status;
-
-/**
- * Clients up to 0.5.0 refuse a state that they do not know. So between nodes and in the native protocol, `stalled` is
- * sent as `running` with `stalledSince`.
- */
-export const withoutStalledState = <T extends Status>(status: T): T =>
-  status.state === 'stalled' ? { ...status, state: 'running' } : status;
 
 /** The earliest of the times, as the field of a status. */
 export function stalledSinceOf(times: readonly (number | undefined)[]): Pick<Status, 'stalledSince'> {

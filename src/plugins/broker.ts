@@ -21,7 +21,6 @@ import { coordinatorOf } from '../core/group/hash.ts';
 import type { Writer } from '../core/transaction/decide.ts';
 import { transactionsOf } from '../core/transaction/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
-import { supports } from '../model/features.ts';
 import type { NodeId, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../model/queue.ts';
@@ -131,8 +130,6 @@ export class Broker {
   /** A plugin may write a retained message before any MQTT client has connected. */
   async #startMqtt(): Promise<void> {
     if (this.#hasStartedMqtt) return;
-    const featureLevel = await this.gateway<number>({ type: 'featureLevel' });
-    if (!supports({ featureLevel }, 'mqttStart')) return;
     const log = coordinatorOfScope(RETAINED_SCOPE);
     const to = queueCoordinatorAddress(await this.leaderOf(log), log);
     // If MQTT cannot run at all, its coordinator has logged why.

@@ -1,6 +1,3 @@
-/** Encrypts the options of added plugins, which often hold passwords. */
-import { type FormatRequired, metadataCacheAddress } from '../../actors/metadata-cache/contract.ts';
-import { FORMATS_DOCUMENTS, markerOf } from '../model/features.ts';
 import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
 import { type Keyring, MissingKey } from '../settings/keyring.ts';
 import type { Broker } from './broker.ts';
@@ -25,18 +22,16 @@ export class PluginOptions {
     return sealedOptions ? JSON.parse(this.#keyring.open(sealedOptions, documentOf(plugin))) : options;
   }
 
-  async seal(plugin: string, options: object): Promise<StoredOptions> {
+  seal(plugin: string, options: object): StoredOptions {
     const sealedOptions = this.#keyring.seal(JSON.stringify(options), documentOf(plugin));
-    if (typeof sealedOptions === 'string' || !needsSealing({ options }) || !(await this.#raiseFormat()))
-      return { options, sealedOptions: undefined };
-    await this.#broker.writeDocuments(FORMATS_DOCUMENTS, [markerOf('sealedOptions')]);
+    if (typeof sealedOptions === 'string' || !needsSealing({ options })) return { options, sealedOptions: undefined };
     return { options: {}, sealedOptions };
   }
 
-  /** Whether some options are plain, and all nodes could read them if they were not. */
+  /** Whether some options are plain. */
   async canSealMore(): Promise<boolean> {
     const { version, documents } = await this.#broker.readDocuments(ADDED_PLUGINS, this.#sealedVersion);
-    if (documents.some(({ json }) => needsSealing(JSON.parse(json)))) return this.#raiseFormat();
+    if (documents.some(({ json }) => needsSealing(JSON.parse(json)))) return true;
     this.#sealedVersion = version;
     return false;
   }
@@ -51,24 +46,14 @@ export class PluginOptions {
       if (sealedOptions ? this.#keyring.isCurrent(sealedOptions) : !(this.#keyring.encrypts && needsSealing(stored)))
         continue;
       try {
-        const next = JSON.stringify({ ...stored, ...(await this.seal(key, this.open(key, stored))) });
-        if (next === json) problems.push(`plugin ${key}: its options stay plain until all nodes are upgraded`);
-        else {
-          await this.#broker.writeDocuments(ADDED_PLUGINS, [{ key, json: next, ifVersion }]);
-          rewritten++;
-        }
+        const next = JSON.stringify({ ...stored, ...this.seal(key, this.open(key, stored)) });
+        await this.#broker.writeDocuments(ADDED_PLUGINS, [{ key, json: next, ifVersion }]);
+        rewritten++;
       } catch (error) {
         if (!(error instanceof MissingKey)) throw error;
         problems.push(`plugin ${key}: ${error.message}`);
       }
     }
     return { rewritten, problems };
-  }
-
-  /** Returns false while the cluster has a node of an earlier release, which would run the plugin without its options. */
-  async #raiseFormat(): Promise<boolean> {
-    const request = { type: 'requireFormat', feature: 'sealedOptions' } as const;
-    const { isRaised }: FormatRequired = await this.#broker.ask(metadataCacheAddress(this.#broker.node, 0), request);
-    return isRaised;
   }
 }

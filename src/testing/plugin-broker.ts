@@ -11,7 +11,6 @@ import { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../core/delivery/admission.ts';
 import { writeInt64 } from '../model/bytes.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
-import { FEATURE_LEVEL } from '../model/features.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../model/ids.ts';
 import { isInbox } from '../model/keyed-actors.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
@@ -40,7 +39,6 @@ export class MemoryBroker {
   readonly published: ReceivedMessage[] = [];
   /** Those that the plugin has committed. */
   readonly offsets = new Map<PartitionId, Offset>();
-  featureLevel = FEATURE_LEVEL;
   readonly #partitions: number;
   readonly #now: () => number;
   readonly #topics = new Map<string, Topic>();
@@ -150,8 +148,6 @@ export class MemoryBroker {
       case 'checkedTopics':
       case 'findGuards':
         return { type: 'pluginResult', result: ok([]) };
-      case 'featureLevel':
-        return { type: 'pluginResult', result: ok(this.featureLevel) };
       case 'clusterId':
         return { type: 'pluginResult', result: ok('test') };
       case 'liveNodes':

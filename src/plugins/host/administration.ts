@@ -2,31 +2,25 @@
 
 import { basename } from 'node:path';
 import type { ManageCall } from '../../../actors/plugins/contract.ts';
-import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { DISABLED_PLUGINS } from '../../model/components.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { supports } from '../../model/features.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';
 import { askNodes, type ChangePlan, changeEverywhere, invalid, type Step, takeStep } from './changes.ts';
-import type { HostServices } from './instance.ts';
 import { type PluginList, RELOADS } from './plugin-list.ts';
-import { loadInstance } from './supervisor.ts';
 
 export class PluginAdministration {
   readonly #pluginList: PluginList;
-  readonly #services: HostServices;
   readonly #broker: Broker;
   /** Serializes the changes that this node coordinates. */
   #changing: Promise<unknown> = Promise.resolve();
 
-  constructor(pluginList: PluginList, services: HostServices) {
+  constructor(pluginList: PluginList) {
     this.#pluginList = pluginList;
-    this.#services = services;
     this.#broker = pluginList.broker;
   }
 
@@ -42,20 +36,17 @@ export class PluginAdministration {
   async #coordinate(call: ManageCall): Promise<PluginStatus[]> {
     const broker = this.#broker;
     if (call.action === 'list') return this.#broadcast({ action: 'list', name: '' });
-    const featureLevel = await broker.gateway<number>({ type: 'featureLevel' });
-    const hasTrials = supports({ featureLevel }, 'pluginTrials');
     const first = Math.min(...(await broker.gateway<NodeId[]>({ type: 'liveNodes' }))) as NodeId;
-    if (hasTrials && first !== broker.node) return broker.gateway({ type: 'pluginCall', call }, first);
-    const result = this.#changing.then(() => this.#applyEverywhere(call, hasTrials));
+    if (first !== broker.node) return broker.gateway({ type: 'pluginCall', call }, first);
+    const result = this.#changing.then(() => this.#applyEverywhere(call));
     this.#changing = Promise.allSettled([result]);
     return result;
   }
 
-  /** @param hasTrials false while a node runs an earlier release. Each node then changes on its own. */
-  async #applyEverywhere(call: ManageCall, hasTrials: boolean): Promise<PluginStatus[]> {
+  async #applyEverywhere(call: ManageCall): Promise<PluginStatus[]> {
     const { action, name } = call;
     const all = await this.#broadcast({ action: 'list', name: '' });
-    if (action === 'add') return this.#add(call, all, hasTrials);
+    if (action === 'add') return this.#add(call, all);
     const names = new Set(all.map((plugin) => plugin.name));
     if (!names.has(name))
       throw new CallboardError(
@@ -70,8 +61,8 @@ export class PluginAdministration {
     }
     const isDisabled = own.some(({ state }) => state === 'disabled');
     if (action === 'reload' && isDisabled) throw invalid(`plugin ${name} is disabled; enable it instead`);
-    const isTried = hasTrials && (action === 'reload' || (action === 'enable' && isDisabled));
-    if (!isTried && action !== 'reload') await this.#writeDisabled(name, action === 'disable');
+    const isTried = action === 'reload' || (action === 'enable' && isDisabled);
+    if (!isTried) await this.#writeDisabled(name, action === 'disable');
     const statuses = await (isTried ? this.#loadAgain(call, own) : this.#broadcast({ action, name }));
     if (action !== 'disable') await this.#storeManifest(name);
     return statuses;
@@ -89,24 +80,11 @@ export class PluginAdministration {
     }));
   }
 
-  async #add(
-    { file = '', options = '{}' }: Step,
-    all: readonly PluginStatus[],
-    hasTrials: boolean,
-  ): Promise<PluginStatus[]> {
+  async #add({ file = '', options = '{}' }: Step, all: readonly PluginStatus[]): Promise<PluginStatus[]> {
     const parsed = parseOptions(options);
     if (!parsed.ok) throw CallboardError.from(parsed.fault);
     const planOf = (manifest: Manifest, now: number) => this.#planAdd(file, parsed.value, all, manifest, now);
-    if (hasTrials) return changeEverywhere(this.#broker, { name: '', file, options }, planOf);
-    const manifests = await this.#broadcast<Manifest>({ action: 'check', name: '', file, options });
-    const names = [...new Set(manifests.map(({ name }) => name))];
-    if (names.length > 1) throw invalid(`${file} differs between the nodes: it is named ${names.join(' and ')}`);
-    const name = names[0] as string;
-    const version = await (await planOf(manifests[0] as Manifest, brokerNow())).commit();
-    const statuses = await this.#broadcast({ action: 'add', name, version });
-    const broken = statuses.find(({ state, stalled }) => state === 'restarting' && !stalled?.length);
-    if (broken) throw invalid(`${name} was added, but keeps restarting on node ${broken.node}: ${broken.lastError}`);
-    return statuses;
+    return changeEverywhere(this.#broker, { name: '', file, options }, planOf);
   }
 
   async #planAdd(
@@ -127,7 +105,7 @@ export class PluginAdministration {
     if (!stored) await this.#writeDisabled(name, false);
     const added: AddedPlugin = {
       ...{ file: basename(file), manifest },
-      ...(await this.#pluginList.options.seal(name, options)),
+      ...this.#pluginList.options.seal(name, options),
       ...{ addedAt: stored?.addedAt ?? now, changedAt: now },
     };
     const write = { key: name, json: JSON.stringify(added), ifVersion };
@@ -164,22 +142,14 @@ export class PluginAdministration {
   }
 
   /** @throws with the errors of all nodes that fail. */
-  async #broadcast<T = PluginStatus>(step: Step): Promise<T[]> {
+  async #broadcast(step: Step): Promise<PluginStatus[]> {
     return askNodes(this.#broker, await this.#broker.gateway<NodeId[]>({ type: 'liveNodes' }), step);
   }
 
   async #applyHere(step: Step): Promise<unknown[]> {
-    const { action, name, file = '', options = '{}', version = 0, change } = step;
+    const { action, name, version = 0, change } = step;
     const pluginList = this.#pluginList;
     if (change !== undefined) return takeStep(pluginList, step, change);
-    if (action === 'check') {
-      const [instance, manifest] = await loadInstance(
-        pluginList.sourceOf(file, JSON.parse(options), true),
-        this.#services,
-      );
-      instance.kill('it was only checked');
-      return [manifest];
-    }
     if (action === 'list' || action === 'names') {
       await pluginList.reach((await this.#broker.readDocuments(ADDED_PLUGINS, pluginList.addedVersion)).version);
       return action === 'names' ? pluginList.names : pluginList.all.map(({ status }) => status);
@@ -187,8 +157,7 @@ export class PluginAdministration {
     await pluginList.reach(version);
     const plugin = pluginList.named(name);
     if (plugin === undefined) return [];
-    if (action === 'reload') await plugin.reload();
-    else if (action === 'add' || action === 'remove') await plugin.settled();
+    if (action === 'remove') await plugin.settled();
     else await plugin.setEnabled(action === 'enable');
     return [plugin.status];
   }

@@ -76,7 +76,7 @@ export class PluginHost {
       this.#declarations.check();
       this.#codeReport?.check();
     });
-    this.#administration = new PluginAdministration(this.#pluginList, this.#services);
+    this.#administration = new PluginAdministration(this.#pluginList);
     this.#declarations = new Declarations(this.#pluginList, logger);
     this.#codeReport = isClustered(settings) ? new CodeReport(this.#pluginList, logger) : undefined;
     this.#createConnectors = createConnectors;

@@ -43,8 +43,6 @@ import { bytesOf, Mailbox, MESSAGE_OVERHEAD_BYTES } from './mailbox.ts';
 import { awaitsReply, type Failure, type Outputs, type Reply } from './outputs.ts';
 import { Turn, type TurnScope } from './turn.ts';
 
-/** Without {@link RecordFormat}, all waiting messages are copied. Beyond this size, they are then handled without pauses. */
-const ALL_COPIES_BYTES_MAX = 256 * KIB;
 const CHANGES_BYTES_MAX = 2 * STATE_BYTES_MAX + 64 * KIB;
 const NO_BYTES = new Uint8Array(0);
 
@@ -153,15 +151,10 @@ export class Activation {
     if (this.#isRunning) return 'running';
     if (this.#changes?.length) return 'ready';
     const { time, releases } = this.#scope;
-    if (this.#attempts !== undefined && this.#attempts.nextAt > time.steadyNow() && !this.isTooLarge) return 'resting';
+    if (this.#attempts !== undefined && this.#attempts.nextAt > time.steadyNow()) return 'resting';
     if (this.mailbox.head !== undefined) return 'ready';
     if (this.mailbox.unread > 0) return 'needsRead';
     return releases.size > 0 && releases.has(this.key) ? 'ready' : 'resting';
-  }
-
-  /** Whether it must handle messages before it can be stored. */
-  get isTooLarge(): boolean {
-    return !this.#scope.format.isAvailable && this.mailbox.bytes > ALL_COPIES_BYTES_MAX;
   }
 
   /** Returns the reason if the change is refused. */
@@ -311,10 +304,8 @@ export class Activation {
 
   /** Finishes a message whose request id is known, or is invalid. */
   #answersFromMemory(message: ReceivedMessage, requestId: string): boolean {
-    const { format } = this.#scope;
-    if (requestId.length > REQUEST_ID_CHARS_MAX || !format.isAvailable) {
-      const tooLong = `a request id can have up to ${REQUEST_ID_CHARS_MAX} characters`;
-      this.#refuse(message, format.isAvailable ? tooLong : format.refusal);
+    if (requestId.length > REQUEST_ID_CHARS_MAX) {
+      this.#refuse(message, `a request id can have up to ${REQUEST_ID_CHARS_MAX} characters`);
       return true;
     }
     const key = replyKeyOf(this.key, requestId);
@@ -467,8 +458,8 @@ export class Activation {
 
   /** An actor without a state gets no record for this, or each invalid key would take memory for good. */
   #noteFailure(message: ReceivedMessage, error: string, attempts: number): void {
-    const { tools, format } = this.#scope;
-    if (!format.isAvailable || this.#record.version === 0) return;
+    const { tools } = this.#scope;
+    if (this.#record.version === 0) return;
     const alarm = alarmNameOf(tools, message);
     const failure = { at: tools.clock.now(), error, attempts, ...(alarm !== undefined && { alarm }) };
     this.#begin();

@@ -27,7 +27,6 @@ import type { ActorMemory } from './memory.ts';
 import { type Failure, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
 import { readBytesAfter } from './read-size.ts';
-import { RecordFormat } from './record-format.ts';
 import { type Harvest, ROUND_MS, Scheduler } from './scheduler.ts';
 import type { KeyedTools } from './tools.ts';
 import { newerVersion, type Versions } from './versions.ts';
@@ -95,7 +94,7 @@ export class ActorCursor implements Cursor {
     this.#committedOffset = this.offset;
     this.#replies = new KeptReplies(tools, time);
     this.#scope = {
-      ...{ tools, time, format: new RecordFormat(tools.broker), replies: this.#replies },
+      ...{ tools, time, replies: this.#replies },
       search: undefined,
       releases: new Map(),
       stored: (key) => store.get(key),
@@ -168,8 +167,6 @@ export class ActorCursor implements Cursor {
 
   /** Expired replies go before anything that needs memory, because the partition may have stopped for lack of it. */
   async #prepare(): Promise<void> {
-    const { format } = this.#scope;
-    if (!format.isAvailable) await format.refresh();
     if (!this.#isLoaded) await this.#store.load(this.#keepsHeld);
     this.#isLoaded = true;
     if (this.#replies.dueInMs <= 0) this.#store.stageExpiredReplies();
@@ -261,17 +258,14 @@ export class ActorCursor implements Cursor {
   /** The transaction is fenced like any other, also if it has only alarms and leaves the offset as it is. */
   async #commit(): Promise<void> {
     const { memory, versions } = this.#services;
-    const { format } = this.#scope;
     const scheduler = this.#scheduler;
-    if (!format.isAvailable) await scheduler.shrink();
     const { hasResults } = scheduler;
     const harvests = scheduler.harvest(memory.hasRoomForCopies);
     if (scheduler.running > 0) scheduler.beginRound();
     const { outputs, deadLetters } = await this.#outputsOf(harvests);
     this.#stage(harvests.splice(0));
-    const { changes, grownBytes, version, needsNewFormat } = this.#store.take();
+    const { changes, grownBytes, version } = this.#store.take();
     memory.checkGrowth(grownBytes);
-    if (needsNewFormat) await format.use();
     const [before, record] = [this.#record, this.#nextRecord(version)];
     if (changes.size > 0 || record.held || before.held || record.steppedMs !== before.steppedMs)
       changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));

@@ -3,14 +3,7 @@
  * indexes over both. The indexes change ahead of the commit, because a failed commit ends the partition's cursor.
  */
 import { setImmediate } from 'node:timers/promises';
-import {
-  type ActorRecord,
-  decodeActor,
-  encodeActor,
-  holdsActor,
-  needsNewFormat,
-  PARTITION_KEY,
-} from '../../model/keyed-actors.ts';
+import { type ActorRecord, decodeActor, encodeActor, holdsActor, PARTITION_KEY } from '../../model/keyed-actors.ts';
 import type { StoreChanges, StoredValues } from '../worker/store.ts';
 import type { Alarms } from './alarms.ts';
 import { HotKeys } from './hot-keys.ts';
@@ -27,10 +20,9 @@ export interface Staged {
   grownBytes: number;
   /** The newest among the changed states. */
   version: number;
-  needsNewFormat: boolean;
 }
 
-const nothingStaged = (): Staged => ({ changes: new Map(), grownBytes: 0, version: 0, needsNewFormat: false });
+const nothingStaged = (): Staged => ({ changes: new Map(), grownBytes: 0, version: 0 });
 
 export const textOf = (record: ActorRecord): string | null =>
   record.version === 0 && record.retry === undefined ? null : encodeActor(record);
@@ -120,7 +112,6 @@ export class ActorStore {
     if (text === storedText) return;
     staged.changes.set(key, text);
     staged.version = Math.max(staged.version, record.version);
-    staged.needsNewFormat ||= needsNewFormat(record);
     if (text?.length !== storedText?.length) staged.grownBytes += actorBytes(key, text) - actorBytes(key, storedText);
   }
 
@@ -130,7 +121,6 @@ export class ActorStore {
       staged.changes.set(key, text);
       staged.grownBytes += actorBytes(key, text);
     }
-    staged.needsNewFormat = true;
     this.#replies.add(replies);
   }
 }

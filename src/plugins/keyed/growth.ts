@@ -21,7 +21,6 @@ import type { OffsetStore } from '../worker/offset-store.ts';
 import { committedMessages } from '../worker/records.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import { fence } from '../worker/transactional-offset-store.ts';
-import { RecordFormat } from './record-format.ts';
 import { commitGrowth, partitionRecordOf, SplitCursor } from './split-cursor.ts';
 import type { KeyedTools } from './tools.ts';
 import { confirmedEnd } from './watermark.ts';
@@ -121,10 +120,6 @@ export class Growth {
       api.log.error(`the actors keep ${from} partitions instead of ${to} until the plugin is reloaded: ${reason}`);
       return false;
     };
-    const format = new RecordFormat(broker);
-    await format.refresh();
-    if (!format.isAvailable) return refuse(format.refusal);
-    await format.use();
     if (growth === undefined) {
       await commitGrowth(this.#tools, offsetStore, { from, to: from, step: 'done', end: 0 });
       return true;

@@ -141,17 +141,17 @@ export class Scheduler {
   /** Whether the reader should only add the key's messages to its mailbox, and go on to those of other keys. */
   isBehind(key: string): boolean {
     const resident = this.residents.get(key);
-    if (resident === undefined || !this.#scope.format.isAvailable) return false;
+    if (resident === undefined) return false;
     return resident.mailbox.length > 0 || (resident.turns > 0 && resident.turns >= FLOOD_SHARE * this.#turns);
   }
 
   /** Returns the reason if the record is an operator's change that is refused. */
   deliver({ key, message }: Envelope, record: ReceivedMessage, now: number): string | undefined {
-    const { tools, format } = this.#scope;
+    const { tools } = this.#scope;
     const resident = this.#activate(key);
     const queued = { message, id: record.offset, arrivedAt: now };
     if (message.topic === tools.topics.control) {
-      const refusal = format.isAvailable ? resident.addChange(queued) : format.refusal;
+      const refusal = resident.addChange(queued);
       if (refusal !== undefined) return refusal;
     } else resident.mailbox.add(queued);
     resident.arrivals++;
@@ -175,15 +175,6 @@ export class Scheduler {
       }
       // However slow the read was, its messages get a turn.
       if (this.isFull) return this.#pump(1);
-    }
-  }
-
-  /** Runs the actors whose mailboxes are too large to be stored. */
-  async shrink(): Promise<void> {
-    while (this.#touched.some(({ isTooLarge }) => isTooLarge)) {
-      this.beginRound();
-      this.#pump();
-      await (this.nextEnd ?? setImmediate());
     }
   }
 
@@ -329,7 +320,6 @@ export class Scheduler {
   }
 
   #store(resident: Resident, mayCopy: boolean): ActorRecord {
-    if (!this.#scope.format.isAvailable) return resident.toStore(Number.POSITIVE_INFINITY);
     const record = resident.toStore(mayCopy ? COPIES_BYTES_MAX : 0);
     const { mailbox } = resident;
     this.#bufferedBytes -= resident.bufferedBytes;

@@ -20,13 +20,11 @@ import { type Draft, draftOf } from '../worker/publisher.ts';
 import { checkAlarmName, withAlarm } from './alarm-set.ts';
 import type { AlarmOptions, KeyedActor } from './api.ts';
 import type { PartitionClock } from './partition-clock.ts';
-import type { RecordFormat } from './record-format.ts';
 import type { KeyedTools } from './tools.ts';
 
 export interface TurnScope {
   readonly tools: KeyedTools;
   readonly time: PartitionClock;
-  readonly format: RecordFormat;
 }
 
 /** A larger number is probably a time in Unix ms. */
@@ -62,7 +60,6 @@ export class Turn implements Self {
   replied: Buffer | null | undefined;
   readonly #tools: KeyedTools;
   readonly #time: PartitionClock;
-  readonly #format: RecordFormat;
   readonly #isAlarm: boolean;
   #state: unknown;
   /** Has the alarms as the handler has left them so far. */
@@ -71,14 +68,13 @@ export class Turn implements Self {
   #isOpen = true;
 
   /** @throws if `initial` or `migrate` does. */
-  constructor({ tools, time, format }: TurnScope, key: string, record: ActorRecord, isAlarm: boolean, attempt: number) {
+  constructor({ tools, time }: TurnScope, key: string, record: ActorRecord, isAlarm: boolean, attempt: number) {
     const { behavior, version } = tools;
     this.key = key;
     this.#tools = tools;
     this.#time = time;
     this.#isAlarm = isAlarm;
     this.attempt = attempt;
-    this.#format = format;
     this.#record = record;
     // These results are copied, because the code may return one object for all keys.
     let json = record.state;
@@ -133,7 +129,6 @@ export class Turn implements Self {
     checkAlarmName(name);
     const everyMs = every === undefined ? 0 : duration('every', every);
     expect(every === undefined || (everyMs >= 1 && everyMs <= DELAY_MS_MAX), 'every', every, '1 ms to ten years');
-    if ((name !== '' || everyMs > 0) && !this.#format.isAvailable) throw new Error(this.#format.refusal);
     this.#record = withAlarm(this.#record, name, time, everyMs);
   }
 

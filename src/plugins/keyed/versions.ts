@@ -17,7 +17,6 @@ import {
   type NodeCode,
   standInFor,
 } from '../../model/actor-code.ts';
-import { supports } from '../../model/features.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { DurableState } from '../worker/state.ts';
 import { machineMs, type Wait } from '../worker-protocol.ts';
@@ -121,18 +120,11 @@ export class Versions {
     // This node's own report may lag behind a reload or a restart.
     const nodes = new Map<NodeId, ActorCode>([[broker.node, { version }]]);
     const others = (await broker.gateway<NodeId[]>({ type: 'liveNodes' })).filter((node) => node !== broker.node);
-    if (others.length > 0 && (await this.#haveReports()))
-      for (const node of others) {
-        const report = await this.#reports.get<NodeCode>(String(node));
-        if (report !== undefined && Object.hasOwn(report, name)) nodes.set(node, report[name] as ActorCode);
-      }
+    for (const node of others) {
+      const report = await this.#reports.get<NodeCode>(String(node));
+      if (report !== undefined && Object.hasOwn(report, name)) nodes.set(node, report[name] as ActorCode);
+    }
     return divide(nodes, await this.#committed());
-  }
-
-  /** A node of an earlier release runs the partitions that it leads, whatever it has reported before a downgrade. */
-  async #haveReports(): Promise<boolean> {
-    const featureLevel = await this.#tools.broker.gateway<number>({ type: 'featureLevel' });
-    return supports({ featureLevel }, 'actorRecords');
   }
 
   async #committed(): Promise<number> {

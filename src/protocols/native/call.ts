@@ -40,14 +40,10 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
   };
 }
 
-/** A message that is sent in another form, which earlier releases can read. */
-export function converted<T>(
-  direction: Direction<T>,
-  toWire: (value: T) => T,
-  fromWire: (value: T) => T,
-): Direction<T> {
+/** Converts a message after it is read. */
+export function converted<T>(direction: Direction<T>, fromWire: (value: T) => T): Direction<T> {
   return {
-    write: (value) => direction.write(toWire(value)),
+    write: (value) => direction.write(value),
     read(fields, raw, context) {
       const value = direction.read(fields, raw, context);
       return value === undefined ? undefined : fromWire(value);

@@ -105,26 +105,18 @@ test.serial('a source that has missed the whole move cannot route by the old num
   t.deepEqual(actorsIn(cluster.records('plugin.sequences.state')), workload.expected(4));
 });
 
-for (const [obstacle, change] of Object.entries({
-  'a node runs an earlier release': (cluster: ActorCluster, isPresent: boolean) => {
-    cluster.memory.featureLevel = isPresent ? 9 : 10;
-  },
-  'only the state topic can grow': (cluster: ActorCluster, isPresent: boolean) => {
+test.serial('the actors keep running on their partitions while only the state topic can grow', async (t) => {
+  const cluster = new ActorCluster(new SeededRandom(0));
+  const workload = new SequenceWorkload(1);
+  for (const [wanted, isPresent, actual] of [
+    [2, false, 2],
+    [4, true, 2],
+    [4, false, 4],
+  ] as const) {
     cluster.fullTopic = isPresent ? 'plugin.sequences.repartition' : '';
-  },
-}))
-  test.serial(`the actors keep running on their partitions while ${obstacle}`, async (t) => {
-    const cluster = new ActorCluster(new SeededRandom(0));
-    const workload = new SequenceWorkload(1);
-    for (const [wanted, isPresent, actual] of [
-      [2, false, 2],
-      [4, true, 2],
-      [4, false, 4],
-    ] as const) {
-      change(cluster, isPresent);
-      cluster.start(0, codeWith(wanted));
-      for (let number = 0; number < 10; number++) cluster.append(workload.next(`key-${number}`));
-      await run(cluster, 2_000);
-      t.deepEqual(actorsIn(cluster.records('plugin.sequences.state')), workload.expected(actual));
-    }
-  });
+    cluster.start(0, codeWith(wanted));
+    for (let number = 0; number < 10; number++) cluster.append(workload.next(`key-${number}`));
+    await run(cluster, 2_000);
+    t.deepEqual(actorsIn(cluster.records('plugin.sequences.state')), workload.expected(actual));
+  }
+});

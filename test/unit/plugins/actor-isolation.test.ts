@@ -170,28 +170,6 @@ for (const [where, offset, expected] of [
     t.deepEqual([out('key').slice(1), actor('key')?.waiting], [expected, undefined]);
   });
 
-test('while a node runs an earlier release, the records stay in its format', async (t) => {
-  const { world, gate, send, actor, out } = await start();
-  world.broker.featureLevel = 9;
-  gate.few = fail;
-  gate.many = () => (out('few').length + ++calls === 1 ? fail() : undefined);
-  let calls = 0;
-  send('few', ...numbers(100));
-  send('many', ...numbers(2_000));
-  await world.settle();
-  t.like(actor('few'), { retry: { waiting: 100 } });
-  await world.settle(100);
-  t.deepEqual(out('many'), numbers(2_000));
-  t.deepEqual(world.broker.documents('formats'), []);
-  t.is(Number(world.broker.offsets.get(world.named('repartition').id)), 2_100);
-  world.broker.featureLevel = 10;
-  send('few', 'more');
-  await world.settle();
-  send('few', 'x'.repeat(5_000));
-  await world.settle();
-  t.like(world.broker.documents('formats'), [{ key: '10/actor-records' }]);
-});
-
 test('hot keys are found among any number of others, and cool down', (t) => {
   const keys = new HotKeys();
   keys.advance(0);

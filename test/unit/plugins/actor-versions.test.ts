@@ -5,7 +5,6 @@ import type { Message } from '../../../runtime/actor.ts';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { ACTOR_CODE, type NodeCode } from '../../../src/model/actor-code.ts';
 import { ok } from '../../../src/model/faults.ts';
-import { FEATURES } from '../../../src/model/features.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { actorTopicsOf } from '../../../src/model/keyed-actors.ts';
 import { Broker } from '../../../src/plugins/broker.ts';
@@ -150,13 +149,4 @@ test('a node that has waited for an hour is stalled', async (t) => {
   t.deepEqual(cluster.versionsOf(3).waits, []);
   cluster.now += 3_600_000;
   t.like(cluster.versionsOf(3).waits, [{ isFailure: true }]);
-});
-
-test('beside a node of an earlier release, each node runs the partitions that it leads', async (t) => {
-  const cluster = await clusterOf(1, 1, 2);
-  const counts = () => [...cluster.nodes.values()].map(({ chosen }) => chosen.length);
-  t.deepEqual(counts(), [3, 3, 0]);
-  cluster.memory.featureLevel = FEATURES.actorRecords.level - 1;
-  await cluster.settle();
-  t.deepEqual(counts(), [2, 2, 2]);
 });

@@ -43,12 +43,9 @@ test('a commit that keeps failing stays a failure although the handlers succeed'
   t.is(progress.wait, undefined);
 });
 
-test('the native protocol sends stalled as running with a time, which clients of 0.5.0 can read', (t) => {
+test('the native protocol sends the state stalled', (t) => {
   const stalled = { state: 'stalled', stalledSince: 1 };
-  const sent = { state: 'running', stalledSince: 1 };
-  t.deepEqual(plugins.reply.write({ call: 'plugins', plugins: [stalled] } as never).fields, { plugins: [sent] });
-  t.deepEqual(
-    connectors.reply.write({ call: 'connectors', connectors: [{ ...stalled, nodes: [stalled] }] } as never).fields,
-    { connectors: [{ ...sent, nodes: [sent] }] },
-  );
+  t.deepEqual(plugins.reply.write({ call: 'plugins', plugins: [stalled] } as never).fields, { plugins: [stalled] });
+  const reply = { connectors: [{ ...stalled, nodes: [stalled] }] };
+  t.deepEqual(connectors.reply.write({ call: 'connectors', ...reply } as never).fields, reply);
 });

@@ -14,7 +14,7 @@ import {
   type SetAsideResult,
   type SetAsideSelection,
 } from '../../../model/connectors.ts';
-import { withoutStalledState, withStalledState } from '../../../model/stalls.ts';
+import { withStalledState } from '../../../model/stalls.ts';
 import type { ConnectorsReply, ConnectorsRequest } from '../../../requests/connectors.ts';
 import { type Call, converted, plain } from '../call.ts';
 import {
@@ -96,12 +96,11 @@ const setAsideResult = struct<SetAsideResult>({
   outcome: oneOf(...SET_ASIDE_OUTCOMES),
 });
 
-const eachStatus =
-  (convert: <T extends ConnectorProgress>(status: T) => T) =>
-  (reply: ConnectorsReply): ConnectorsReply => ({
-    ...reply,
-    connectors: reply.connectors.map((one) => ({ ...convert(one), nodes: one.nodes.map(convert) })),
-  });
+/** A node of 0.6.0 sends `stalled` as `running`. */
+const withStalledStates = (reply: ConnectorsReply): ConnectorsReply => ({
+  ...reply,
+  connectors: reply.connectors.map((one) => ({ ...withStalledState(one), nodes: one.nodes.map(withStalledState) })),
+});
 
 export const connectors: Call<'connectors'> = {
   kind: 114,
@@ -135,7 +134,6 @@ export const connectors: Call<'connectors'> = {
         setAside: optional(list(setAsideResult, ITEMS_MAX)),
       }),
     ),
-    eachStatus(withoutStalledState),
-    eachStatus(withStalledState),
+    withStalledStates,
   ),
 };

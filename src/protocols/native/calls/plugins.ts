@@ -6,7 +6,6 @@ import {
   PLUGIN_STATES,
   type PluginStatus,
   withPluginState,
-  withProcessState,
 } from '../../../model/plugins.ts';
 import { ACTOR_ACTIONS, type PluginsReply, type PluginsRequest } from '../../../requests/plugins.ts';
 import { type Call, converted, define, plain } from '../call.ts';
@@ -26,8 +25,8 @@ const status = struct<PluginStatus>({
   onFailure: oneOf('open', 'closed'),
   memoryBytes: natural(),
   digest: optional(anyString),
-  added: optional(flag),
-  partitions: optional(natural()),
+  added: flag,
+  partitions: natural(),
   stalled: optional(list(anyString, ITEMS_MAX)),
   stalledSince: optional(natural()),
   version: optional(natural()),
@@ -48,7 +47,7 @@ export const plugins: Call<'plugins'> = {
   ),
   reply: converted(
     plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
-    (reply) => ({ ...reply, plugins: reply.plugins.map(withProcessState) }),
+    // A node of 0.6.0 sends `stalled` and `waiting` as `running`.
     (reply) => ({ ...reply, plugins: reply.plugins.map(withPluginState) }),
   ),
 };

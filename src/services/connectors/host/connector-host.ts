@@ -14,7 +14,6 @@ import {
   type SetAsideSelection,
 } from '../../../model/connectors.ts';
 import { ok, type Result } from '../../../model/faults.ts';
-import { supports } from '../../../model/features.ts';
 import type { NodeId } from '../../../model/ids.ts';
 import type { Sample } from '../../../model/metrics.ts';
 import { didYouMean } from '../../../model/nearest.ts';
@@ -135,8 +134,6 @@ export class ConnectorHost implements Connectors {
   async #compare(): Promise<void> {
     this.#compareAt = Number.POSITIVE_INFINITY;
     try {
-      const featureLevel = await this.#pluginList.broker.gateway<number>({ type: 'featureLevel' });
-      if (!supports({ featureLevel }, 'connectors')) return;
       const statuses = statusesOf(await this.#broadcast({ action: 'compare', name: '' }));
       this.#mismatched = new Set(statuses.filter(({ state }) => state === 'mismatched').map(({ name }) => name));
     } catch (error) {

@@ -11,8 +11,7 @@ import { stalledSinceOf, withStalledState } from '../../../model/stalls.ts';
 
 export interface ConnectorReport extends Pick<ConnectorStatus, 'name' | 'from' | 'to' | 'deadLetterTopic'> {
   readonly status: ConnectorNodeStatus;
-  /** Absent in earlier releases. */
-  readonly blocked?: readonly BlockedPartition[];
+  readonly blocked: readonly BlockedPartition[];
 }
 
 export interface NodeReport {
