@@ -26,7 +26,6 @@ import {
   STEP_WAIT_MS,
   TICK_MS,
 } from '../runtime/broker-time.ts';
-import { supports } from '../src/model/features.ts';
 import type { NodeId } from '../src/model/ids.ts';
 import type { ShardMetadata } from '../src/model/metadata/shared-metadata.ts';
 import { RaftStatus } from './cluster/contract.ts';
@@ -110,7 +109,7 @@ class ClockKeeper implements Actor<Inbox> {
     time.tick(!clustered);
     const isController = clustered && cluster.info.controller === context.node;
     this.#controllingSince = isController ? Math.min(this.#controllingSince, context.monotonic()) : Infinity;
-    if (!clustered || (cluster.info.formed && !supports(cluster, 'agreedTime'))) this.#steer(time.skewMs);
+    if (!clustered) this.#steer(time.skewMs);
     else if (isController) {
       this.#steerByMajority();
       this.#ask(this.#peers, true);
@@ -128,10 +127,9 @@ class ClockKeeper implements Actor<Inbox> {
     return this.#context.peers?.status().flatMap(({ node, connected }) => (connected ? [node] : [])) ?? [];
   }
 
-  /** A node that starts takes the time from any peer. Those of an earlier release have no clock keeper. */
+  /** A node that starts takes the time from any peer. */
   #trusts(node: NodeId): boolean {
-    const { cluster } = this.#metadata;
-    return supports(cluster, 'agreedTime') && (!this.#context.time.isSet || cluster.info.controller === node);
+    return !this.#context.time.isSet || this.#metadata.cluster.info.controller === node;
   }
 
   #ask(nodes: readonly NodeId[], isController: boolean): void {

@@ -6,7 +6,7 @@
 
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { TopicDefaults } from '../src/core/catalog/decide.ts';
-import { lifetimeOf, type UndoEntry, undoEntries, undoKeepMs } from '../src/model/undo.ts';
+import { lifetimeOf, type UndoEntry, undoEntries } from '../src/model/undo.ts';
 import { askCatalog } from './messaging/ask-catalog.ts';
 import type { Continuation } from './messaging/continuation.ts';
 import type { WithMetadata } from './messaging/leaders.ts';
@@ -71,7 +71,7 @@ export function makeUndoKeeper(
   function tick(): void {
     context.after(TICK_MS, { type: 'tick' });
     if (isBusy || !metadata.loaded || metadata.outage !== null) return;
-    const keepMs = undoKeepMs(metadata, defaults.undoKeepMs);
+    const keepMs = defaults.undoKeepMs ?? 0;
     const hasExpired = (entry: UndoEntry): boolean => {
       const lifetimeMs = lifetimeOf(entry, keepMs);
       return lifetimeMs === 0 || entry.at + lifetimeMs <= context.time.expiryTime(lifetimeMs);

@@ -13,7 +13,7 @@ import {
 } from '../../src/core/catalog/decide.ts';
 import { checkClientChange, decideMirrorStep } from '../../src/core/catalog/mirrors.ts';
 import { checkOwnedChange } from '../../src/core/catalog/owned-topics.ts';
-import { checkProtectedChange, checkProtectedDefaults, markIfProtected } from '../../src/core/catalog/protection.ts';
+import { checkProtectedChange, checkProtectedDefaults } from '../../src/core/catalog/protection.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
 import { decideRetentionUndo } from '../../src/core/catalog/retention-undo.ts';
@@ -77,16 +77,16 @@ export function answerQuery(catalog: Catalog, message: Query, monotonic: number)
   }
 }
 
-export function decideMutation(...request: Parameters<typeof decideUnmarked>): Result<Decision> {
-  const decision = decideUnmarked(...request);
+export function decideMutation(...request: Parameters<typeof decideRecords>): Result<Decision> {
+  const decision = decideRecords(...request);
   if (!decision.ok) return decision;
   const [catalog, message, defaults] = request;
   const facts = 'retention' in message ? message.retention : undefined;
-  const records = markIfProtected(catalog, withRetention(catalog, decision.value.records, facts, defaults));
-  return records.ok ? ok({ ...decision.value, records: withTopicDocuments(catalog, records.value) }) : records;
+  const records = withRetention(catalog, decision.value.records, facts, defaults);
+  return ok({ ...decision.value, records: withTopicDocuments(catalog, records) });
 }
 
-function decideUnmarked(
+function decideRecords(
   catalog: Catalog,
   message: Exclude<Mutation, { readonly type: 'cluster' | 'describeQuorum' }>,
   defaults: TopicDefaults,

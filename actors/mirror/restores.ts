@@ -170,7 +170,7 @@ export class Restores {
   *#write(adoption: Adoption, state: RestoredState, plan: Plan, source: Source, own: Side): Task<string[]> {
     const host = this.#host;
     const { documents } = host.metadata;
-    yield* markInUse(host, adoption.logs, state.markers);
+    yield* markInUse(host, adoption.logs);
     yield* writeMerged(adoption, plan, new Entries(source.all, new Map()), own, source.filled);
     const definitions = state.definitions.filter(
       ({ key }) => !plan.keepsQueue(key) || !documents.get(QUEUE_DOCUMENTS, key),

@@ -11,7 +11,6 @@ import type { Lookup } from '../../src/core/delivery/record-cache.ts';
 import type { Principal } from '../../src/model/access.ts';
 import { storageRefusal } from '../../src/model/app-storage.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../src/model/message.ts';
@@ -227,14 +226,11 @@ export function removeMessages(
         queue.wake();
       }
       const isFar = queue.isFar(position, index);
-      if (isFar && !queue.canReach(position)) {
-        if (!supports(client.metadata.cluster, 'singleMessages') || engine.full)
-          failure = fault(
-            'INVALID_REQUEST',
-            `more than ${queue.settings.unackedMax} unfinished messages precede position ${position}; remove earlier ones first`,
-          );
-        else if (!engine.features.enable('singleMessages', waiter.wake)) return false;
-      }
+      if (isFar && !queue.canReach(position) && engine.full)
+        failure = fault(
+          'INVALID_REQUEST',
+          `more than ${queue.settings.unackedMax} unfinished messages precede position ${position}; remove earlier ones first`,
+        );
       if (failure !== null) break;
       if (removal.moveTo !== undefined && !move(removal.moveTo, message, waiter.wake)) return false;
       if (removal.undo !== undefined) engine.keeper.keepOne(queue, removal.undo, entry, index?.shelf);

@@ -8,11 +8,8 @@ import { WORKER_CLOSED } from '../../src/model/attempt-history.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import type { BacklogQuery } from '../../src/model/dependents.ts';
 import { type Fault, failed, fault, MOVED, ok, type Result } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
-import { readsValue } from '../../src/model/filter/filter.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { resultsTopicOf } from '../../src/model/job.ts';
-import { keepSettingIn } from '../../src/model/kept-jobs.ts';
 import { definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import { queueProtection } from '../../src/model/protection.ts';
 import {
@@ -212,10 +209,7 @@ export class QueueCalls {
       caller.recheck() ??
       (queue && caller.principal && checkBoundTopics(this.#engine, queue, request, caller.principal));
     const runAs = declaration && declaringUser(this.#engine, queue, declaration, caller.principal);
-    const { client, features } = this.#engine;
-    const filter = declaration?.settings?.filter;
-    const needsFields = filter !== undefined && filter !== queue?.settings.filter && readsValue(filter);
-    const gainsLimits = wholeQueueSettingIn(declaration?.settings) && !wholeQueueSettingIn(queue?.settings);
+    const { client } = this.#engine;
     // RocketMQ's POP consumers declare partition queues without regard to the definition.
     const evaded =
       declaration && 'topic' in ref && wholeQueueSettingIn(definitionOf(client.metadata.documents, ref.name).settings);
@@ -231,12 +225,6 @@ export class QueueCalls {
           ? { ok: false, fault: request.call === 'settle' ? this.#engine.whyDeleted({ ref }) : unknownQueue(ref) }
           : ok(queue),
       );
-    else if (needsFields && !supports(client.metadata.cluster, 'valueFilters'))
-      caller.respond(notSupported('valueFilters'));
-    else if (needsFields && !features.enable('valueFilters', () => this.#locate(request, caller))) return;
-    else if (gainsLimits && !features.enable('queueLimits', () => this.#locate(request, caller))) return;
-    else if (keepSettingIn(declaration.settings) && !features.enable('ownedJobs', () => this.#locate(request, caller)))
-      return;
     else if (queue !== undefined || !('topic' in ref))
       serve(this.#declare(ref, declaration, { runAs, reorders: declaration.reorders }));
     else if (declaration.unlessAdded && ref.partition > 0) caller.respond(unknownQueue(ref));

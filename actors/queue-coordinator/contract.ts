@@ -87,7 +87,7 @@ export interface QueueCoordinatorRequest {
   readonly type: 'queueRequest';
   readonly request: number;
   readonly principal?: Principal;
-  /** The version of the rules under which the sender has authorized the request. Earlier releases do not send it. */
+  /** The version of the rules under which the sender has authorized the request. */
   readonly rightsVersion?: number;
   /** The client behind an `acquire`. */
   readonly origin?: RecordOrigin;
@@ -113,13 +113,13 @@ export interface RetentionQuery {
   readonly ages?: readonly (readonly [end: number, ageMs: number])[];
   /** Records below this offset must go even if they are unconsumed. */
   readonly dropBefore: number;
-  /** `dropBefore` does not apply to native queues and components. Earlier releases ignore it. */
+  /** `dropBefore` does not apply to native queues and components. Release 0.6.0 ignores it. */
   readonly sparesWork?: true;
-  /** The same for the guests of the topic's app, while that is short of room. Earlier releases ignore it. */
+  /** The same for the guests of the topic's app, while that is short of room. */
   readonly guestsDropBefore?: number;
-  /** The groups whose committed offsets hold no records, because their POP queues do. Earlier releases ignore it. */
+  /** The groups whose committed offsets hold no records, because their POP queues do. */
   readonly popGroups?: readonly string[];
-  /** Consumer groups, share groups and POP groups hold nothing. Earlier releases ignore it, and so keep more. */
+  /** Consumer groups, share groups and POP groups hold nothing. Release 0.6.0 ignores it, and so keeps more. */
   readonly isWorkOnly?: boolean;
   /** Asks instead how many unfinished messages of queues and components the deleted offsets from `begin` up to `end` had. */
   readonly countsLosses?: true;

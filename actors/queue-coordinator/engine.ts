@@ -15,7 +15,6 @@ import type { Principal } from '../../src/model/access.ts';
 import { assert } from '../../src/model/assert.ts';
 import type { SharedBudgetName } from '../../src/model/budgets.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import { compileFilter, type Filter } from '../../src/model/filter/filter.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
@@ -72,7 +71,7 @@ export type Audited = Pick<Engine, 'log' | 'state' | 'selections'> & {
   readonly extensions: ReadonlyMap<string, QueueExtension>;
 };
 
-/** Part of the storage format; see hand-over/notes.ts. No queue has id 0, so earlier releases ignore it. */
+/** Part of the storage format; see hand-over/notes.ts. No queue has id 0. */
 export interface NoteRecord {
   readonly type: 'window';
   readonly id: 0;
@@ -174,8 +173,6 @@ export class Engine implements QueueEnvironment, DispatchSource {
   touched = new Set<Queue>();
   /** Metrics must not count replayed events again. */
   replaying = true;
-  /** Every node of the cluster can read spilled indexes. It never turns false again. */
-  spills = false;
   /** Unix ms. Read for each message and turn, not for each use. */
   now = 0;
   /** Routing has not caught up since the start, so its records may have been delivered before a recovery. */
@@ -197,7 +194,6 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly #committed: (() => void)[][] = [];
   readonly #sparse: SparseReads = new SparseReads(this);
   readonly #waitingToShelve = new Set<Queue>();
-  readonly #waitingToExtend = new Set<Queue>();
   readonly #atEndOfTurn: (() => void)[] = [];
   readonly #targetsTimer: FirstDeadline;
   /** A record has been added to the log since the last checkpoint, so the next write needs another. */
@@ -305,8 +301,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   }
 
   isCrowding(queue: Queue): boolean {
-    const { window } = queue;
-    return !this.hasRoomFor(queue, FREE_PER_QUEUE_BYTE * (window.memoryBytes + (this.spills ? 0 : window.indexBytes)));
+    return !this.hasRoomFor(queue, FREE_PER_QUEUE_BYTE * queue.window.memoryBytes);
   }
 
   /** Whether queue memory, and the share of the queue's user, have this much room. */
@@ -319,39 +314,19 @@ export class Engine implements QueueEnvironment, DispatchSource {
     );
   }
 
-  mayExtend(queue: Queue): boolean {
-    if (queue.isExtended) return true;
-    if (!supports(this.client.metadata.cluster, 'ownedJobs')) return false;
-    if (this.features.enable('ownedJobs', this.#wakeToExtend)) {
-      queue.isExtended = true;
-      queue.duplicates?.markUnlogged();
-      queue.noteExtension();
-    } else this.#waitingToExtend.add(queue);
-    return queue.isExtended;
-  }
-
-  readonly #wakeToExtend = (): void => {
-    for (const queue of this.#waitingToExtend) queue.wake();
-    this.#waitingToExtend.clear();
-  };
-
   stalled(queue: Queue, slot: Slot): void {
     if (queue.settings.jobs) this.deadLetters.writeStall(queue, slot);
   }
 
   mayShelve(queue: Queue): boolean {
-    const may = this.#hasRoomOnShelves;
+    const may = !this.spiller.lags;
     if (!may) this.#waitingToShelve.add(queue);
     return may;
   }
 
   /** Whether the queue has messages to shelve as soon as a write is complete. */
   waitsToShelve(queue: Queue): boolean {
-    return this.spills && this.#waitingToShelve.has(queue);
-  }
-
-  get #hasRoomOnShelves(): boolean {
-    return this.features.enable('spilling') && !this.spiller.lags;
+    return this.#waitingToShelve.has(queue);
   }
 
   change(queue: Queue, change: IndexChange): void {
@@ -704,10 +679,6 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   beginTurn(): void {
     this.readClock();
-    if (!this.spills && supports(this.client.metadata.cluster, 'spilling')) {
-      this.spills = true;
-      for (const queue of this.state.queues.values()) this.state.recharge(queue);
-    }
     this.#runCommitted();
     // Consumers get the memory that spilling has freed before routing does.
     this.#resumeReaders();
@@ -715,7 +686,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
 
   #resumeReaders(): void {
     this.pages.run();
-    if (this.#waitingToShelve.size === 0 || !this.#hasRoomOnShelves) return;
+    if (this.#waitingToShelve.size === 0 || this.spiller.lags) return;
     for (const queue of this.#waitingToShelve) queue.wake();
     this.#waitingToShelve.clear();
   }

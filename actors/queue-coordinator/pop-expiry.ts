@@ -9,7 +9,6 @@
 import type { PartitionBacklog } from '../../src/core/delivery/backlog.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { groupBy } from '../../src/model/collections.ts';
-import { supports } from '../../src/model/features.ts';
 import { groupLimitsOf } from '../../src/model/group-limits.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
@@ -111,7 +110,6 @@ export class PopExpiry {
     const { name, topic } = groupOf(queue);
     return (
       !this.#engine.init.expiresAllGroups ||
-      !supports(metadata.cluster, 'popExpiry') ||
       queue.isDormant ||
       topics.get(topic)?.mirror?.state === 'copying' ||
       groupLimitsOf(metadata.documents, name)?.paused === true ||

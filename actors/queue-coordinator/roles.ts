@@ -31,9 +31,9 @@ export type Commits = Queues &
 export type StateWriter = Queues & Role<'declare' | 'delete' | 'change' | 'propose' | 'checkpoint'>;
 
 /** Takes single messages and jobs out of their queues: to another topic, to the dead letters, or to be kept for an undo. */
-export type Moves = Reads & Role<'mover' | 'deadLetters' | 'guard' | 'keeper' | 'jobs' | 'features' | 'mayExtend'>;
+export type Moves = Reads & Role<'mover' | 'deadLetters' | 'guard' | 'keeper' | 'jobs'>;
 
 /** Advances the routed offsets, and learns when it must wait for the disk. */
 export type Routing = Reads &
-  Role<'selections' | 'checkpoints' | 'isBehind' | 'spills' | 'spiller'> &
+  Role<'selections' | 'checkpoints' | 'isBehind' | 'spiller'> &
   Pick<Engine, 'isRouting' | 'rerouting'>;

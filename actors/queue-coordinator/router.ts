@@ -30,8 +30,6 @@ const BROADCAST_RECORDS = 16;
 const UNLOGGED_QUEUES_MAX = 256;
 /** Index entries that force a checkpoint, so that it fits one batch of the state log. */
 const UNLOGGED_ENTRIES_MAX = 50_000;
-/** Queues whose consumers keep up continue to work when queue memory is full. */
-const BACKLOG_WHEN_FULL = 100;
 
 /**
  * A router whose followers may lag rests after a turn that routed little, instead of waking for each commit.
@@ -92,8 +90,6 @@ export class Router {
   readonly #barriers: Barriers;
   readonly #resumeTimer: FirstDeadline;
   readonly #permit: RoutingPermit;
-  /** The queue that routing waits for, because memory is full and a node cannot read spilled indexes yet. */
-  #blockedBy: Queue | null = null;
   #isResting = false;
   /** Waits for the commit of a broadcast's checkpoint. */
   #isLogging = false;
@@ -129,10 +125,8 @@ export class Router {
 
   /** Routing has stopped for longer than a write takes. */
   get paused(): boolean {
-    const { spills, spiller } = this.#engine;
-    if (spills) return spiller.isFailing && spiller.lags;
-    const queue = this.#blockedBy;
-    return queue !== null && this.#engine.full && queue.ready > BACKLOG_WHEN_FULL && this.#engine.state.has(queue);
+    const { spiller } = this.#engine;
+    return spiller.isFailing && spiller.lags;
   }
 
   get busy(): boolean {
@@ -389,7 +383,6 @@ export class Router {
     const isUrgent = isAwaited || this.#barriers.isAwaited;
     if ((this.#isResting && !isUrgent) || this.#isLogging || this.#engine.isBehind) return;
     if (this.#readable.size > 0 && !this.#permit.check()) return;
-    if (!this.paused) this.#blockedBy = null;
     const isAtEnd = this.#routeReadable();
     if (this.#records > 0) this.#engine.client.context.count('queue_records_matched', this.#records);
     if (this.#work > 0) for (const extension of this.#engine.extensions.values()) extension.routed?.();
@@ -519,7 +512,6 @@ export class Router {
     this.#engine.checkpoints.handles(queue, message.log);
     const isAccepted = queue.enqueue(message, options);
     if (!isAccepted) this.#rejected = true;
-    else if (this.#engine.full && queue.ready > BACKLOG_WHEN_FULL) this.#blockedBy = queue;
     return isAccepted;
   };
 

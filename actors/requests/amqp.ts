@@ -1,18 +1,11 @@
 /** Manages AMQP virtual hosts: keeps their metadata documents, and passes the other actions to their primary coordinators. */
 import { ANONYMOUS, CLUSTER } from '../../src/model/access.ts';
-import {
-  AMQP_DOCUMENTS,
-  isVhostName,
-  type ManagementAction,
-  VHOST_RULE,
-  type VhostListing,
-} from '../../src/model/amqp/management.ts';
-import { isTopicOf, policyScope, vhostPrefix } from '../../src/model/amqp/mapping.ts';
+import { AMQP_DOCUMENTS, isVhostName, VHOST_RULE, type VhostListing } from '../../src/model/amqp/management.ts';
+import { isTopicOf, vhostPrefix } from '../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import { findVhost } from '../../src/model/amqp/vhosts.ts';
 import { findApp } from '../../src/model/app.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import { nestsTooDeep } from '../../src/model/json.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { managementAction, vhostRecord } from '../../src/protocols/native/calls/amqp.ts';
@@ -90,16 +83,6 @@ function checkDocument(
     : failed('INVALID_REQUEST', `there may be ${VHOSTS_MAX} virtual hosts`);
 }
 
-/** Earlier releases do not know policies, so a document raises the data format before the first is stored. */
-function setsPolicy({ security, principal }: RequestContext, vhost: string, action: ManagementAction): boolean {
-  const caller = principal?.();
-  const mayChange =
-    caller === undefined ||
-    !security.authorize(caller, 'alter', CLUSTER) ||
-    !security.authorize(caller, 'alterConfigs', policyScope(vhost));
-  return mayChange && action.action === 'change' && action.changes.some(({ change }) => change === 'policy');
-}
-
 export function amqpCall(context: RequestContext, request: AmqpRequest, done: Done): void {
   const { action, name } = request;
   const options = context.amqp;
@@ -111,8 +94,6 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
   else if (request.validateOnly && action !== 'change')
     respond(failed('INVALID_REQUEST', `validateOnly needs the action change, got ${action}`));
   else if (action === 'vhosts') respond(ok(listing(context, options)));
-  else if (!supports(context.metadata.cluster, 'amqpManagement'))
-    refuse(done, notSupported('amqpManagement', 'INVALID_REQUEST'));
   else if (action === 'write') {
     const decide = (): Result<unknown> => checkDocument(context, options, request, given.value);
     updateDocument(context, { namespace: AMQP_DOCUMENTS, key: name }, decide, done, () => respond(ok(null)));
@@ -133,17 +114,12 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
         ...(validateOnly && { validateOnly }),
         ...(undo && { undo }),
       };
-      const ask = (): void =>
-        askCoordinator(
-          context,
-          coordinatorOfScope(name),
-          { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
-          (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
-        );
-      const marker = { namespace: AMQP_DOCUMENTS, key: 'policies' } as const;
-      if (!validateOnly && setsPolicy(context, name, checked.value))
-        updateDocument(context, marker, () => ok(true), done, ask);
-      else ask();
+      askCoordinator(
+        context,
+        coordinatorOfScope(name),
+        { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
+        (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
+      );
     }
   }
 }

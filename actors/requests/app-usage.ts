@@ -172,11 +172,8 @@ function askSizes(
       then(reply.ok ? ((reply.value as CountScheduledReply).sizes ?? []) : null);
     askScheduler(context, log, { call: 'countScheduled', sizes: true }, counted, deadline);
   } else if (owner === undefined) {
-    const counted = (reply: Result<unknown>): void => {
-      if (reply.ok) then((reply.value as { result: TopicSizes }).result);
-      // An earlier release does not know the command.
-      else then(reply.fault.code === 'UNKNOWN_CALL' ? [] : null);
-    };
+    const counted = (reply: Result<unknown>): void =>
+      then(reply.ok ? (reply.value as { result: TopicSizes }).result : null);
     const ask = { call: 'queueCommand', extension: COPIES_COMMAND, scope: '', command: null } as const;
     askBriefly(context, log, ask, counted, deadline);
   } else

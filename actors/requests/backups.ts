@@ -14,7 +14,6 @@ import {
 } from '../../src/model/backup.ts';
 import { checkRange } from '../../src/model/batch-range.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import { isRestoreLink } from '../../src/model/mirror/link.ts';
@@ -46,9 +45,8 @@ const NO_BYTES = new Uint8Array(0);
 type Handler = Task<Result<BackupsReply>>;
 
 export function backupCall(context: RequestContext, request: BackupsRequest, done: Done): void {
-  const { loaded, registered, cluster } = context.metadata;
+  const { loaded, registered } = context.metadata;
   if (!loaded || !registered) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
-  else if (!supports(cluster, 'backups')) refuse(done, notSupported('backups', 'INVALID_REQUEST'));
   else
     runTask(handle(context, request), (reply) => (reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault)));
 }
@@ -150,7 +148,12 @@ function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
 // ---- restore
 
 function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax: number): Fault | null {
-  if (needs.featureLevel > context.metadata.cluster.featureLevel) return notSupported('backups', 'INVALID_REQUEST');
+  const { featureLevel } = context.metadata.cluster;
+  if (needs.featureLevel > featureLevel)
+    return fault(
+      'INVALID_REQUEST',
+      `the backup was made at feature level ${needs.featureLevel}, and this cluster has level ${featureLevel}; upgrade all nodes to the release that made the backup`,
+    );
   if (needs.batchBytes <= batchBytesMax) return null;
   return fault(
     'BATCH_TOO_LARGE',
@@ -203,10 +206,6 @@ function* restore(context: RequestContext, asked: RestoreRequest): Handler {
   const { batchBytesMax = BATCH_BYTES_MAX, keyIds = [] } = context.facts;
   const refusal = asked.needs && checkNeeds(context, asked.needs, batchBytesMax);
   if (refusal) return { ok: false, fault: refusal };
-  if (asked.action.endsWith('Topic') && !supports(context.metadata.cluster, 'topicRestores'))
-    return { ok: false, fault: notSupported('topicRestores', 'INVALID_REQUEST') };
-  if (isOfConsumers(asked) && !supports(context.metadata.cluster, 'consumerRestores'))
-    return { ok: false, fault: notSupported('consumerRestores') };
   if (isOfConsumers(asked) && asked.action !== 'beginState') {
     const records = recordsOf(asked);
     const served = records.ok ? yield* restoreConsumers(context, asked, records.value) : records;

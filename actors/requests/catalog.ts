@@ -7,7 +7,7 @@ import type { PartitionId } from '../../src/model/ids.ts';
 import { addsMapping, type TopicEnds } from '../../src/model/mapping-starts.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
 import { isStateTopic } from '../../src/model/mirror/link.ts';
-import { isOffsetsTopic } from '../../src/model/offsets-topic.ts';
+import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
 import type {
@@ -28,7 +28,6 @@ import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { withMqttStarted } from './mqtt-start.ts';
-import { offsetsTopic } from './readable.ts';
 import {
   allowanceOf,
   askCatalogOrRefuse,
@@ -58,7 +57,7 @@ export function resolve(context: RequestContext, request: ResolveRequest, done: 
   asked.forEach((topic, index) => {
     const then = (found: Result<Topic>): void =>
       settle(index, found.ok ? { topic: found.value } : { name: String(topic), fault: found.fault });
-    if (internal && isOffsetsTopic(topic)) then(offsetsTopic(context));
+    if (internal && isOffsetsTopic(topic)) settle(index, { topic: OFFSETS_TOPIC });
     else if (!create) context.topics.byName(topic, false, then);
     else
       context.topics.byName(

@@ -2,7 +2,6 @@
 
 import { onNode } from '../../runtime/address.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { NodeId, PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
   type ClusterNode,
@@ -262,8 +261,7 @@ function checkThrottle({ node: self, metadata: { cluster } }: RequestContext, { 
   const ids: number[] = cluster.members.map(({ id }) => id);
   if (node !== undefined && node !== self && !ids.includes(node))
     return fault('INVALID_REQUEST', `node ${node} is not in the cluster; its nodes are ${ids.join(', ') || self}`);
-  const old = cluster.members.find(({ start }) => start === undefined);
-  return old ? fault('UNSUPPORTED_VERSION', `node ${old.id} cannot throttle moves; upgrade it first`) : null;
+  return null;
 }
 
 function clusterTree(context: RequestContext, done: Done): void {
@@ -300,8 +298,7 @@ function addPlugins(
   then: (shards: readonly ShardTree[]) => void,
 ): void {
   const [first, ...rest] = shards;
-  const isKnown = context.plugins !== undefined && supports(context.metadata.cluster, 'addedPlugins');
-  if (!isKnown || first === undefined || first.fault !== undefined) then(shards);
+  if (context.plugins === undefined || first === undefined || first.fault !== undefined) then(shards);
   else
     context.actor.ask<PluginGatewayRequest, PluginResult<ActorStatus[]>>(
       onNode(context.node, pluginGatewayAddress(node)),

@@ -13,6 +13,7 @@ import type { QueueReport } from '../../src/model/queue.ts';
 import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import type { DelegationsRequest } from '../../src/requests/delegations.ts';
+import type { CountScheduledReply } from '../../src/requests/scheduling.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { REVIEW_COMMAND } from '../queue-coordinator/contract.ts';
@@ -24,11 +25,6 @@ import { askScheduler } from './scheduling.ts';
 
 /** Ends by calling `next`, with what it has found elsewhere. */
 type Step = (next: (result: Result<Findings | null>) => void) => void;
-
-const NOT_UPGRADED = failed(
-  'INVALID_REQUEST',
-  'a node of an earlier release cannot record users; upgrade all nodes first',
-);
 
 export function delegations(
   context: RequestContext,
@@ -72,7 +68,6 @@ export function delegations(
   }
 }
 
-/** Both requests are ones that an earlier release answers without harm. */
 function* actorSteps(context: RequestContext, review: ReviewQuery): Generator<Step> {
   for (const log of queueLogsInUse(context.metadata))
     yield (next) =>
@@ -80,17 +75,13 @@ function* actorSteps(context: RequestContext, review: ReviewQuery): Generator<St
         context,
         log,
         { call: 'queueCommand', extension: REVIEW_COMMAND, scope: '', command: review },
-        (reply) => {
-          if (reply.ok) next(ok((reply.value as { result: Findings }).result));
-          else next(reply.fault.code === 'UNKNOWN_CALL' ? NOT_UPGRADED : reply);
-        },
+        (reply) => next(reply.ok ? ok((reply.value as { result: Findings }).result) : reply),
       );
   for (const log of SCHEDULERS)
     yield (next) =>
-      askScheduler(context, log, { call: 'countScheduled', review }, (reply) => {
-        if (!reply.ok) next(reply);
-        else next('findings' in reply.value && reply.value.findings ? ok(reply.value.findings) : NOT_UPGRADED);
-      });
+      askScheduler(context, log, { call: 'countScheduled', review }, (reply) =>
+        next(reply.ok ? ok((reply.value as CountScheduledReply).findings ?? null) : reply),
+      );
 }
 
 function* mappingSteps(context: RequestContext, review: Review, topics: readonly Topic[]): Generator<Step> {
@@ -100,10 +91,9 @@ function* mappingSteps(context: RequestContext, review: Review, topics: readonly
     if (mappedBy === undefined) continue;
     const alter = { type: 'alter', name, settings: {}, mappedBy } as const;
     yield (next) =>
-      askCatalog<'changed'>(context.actor, alter, context.monotonic() + RESPONSE_MS_MAX, (changed) => {
-        if (changed.ok) next(changed.value.topic.mappedBy?.user === mappedBy.user ? ok(null) : NOT_UPGRADED);
-        else next(changed);
-      });
+      askCatalog<'changed'>(context.actor, alter, context.monotonic() + RESPONSE_MS_MAX, (changed) =>
+        next(changed.ok ? ok(null) : changed),
+      );
   }
 }
 

@@ -6,7 +6,7 @@ import { anchorOf, toCopyable } from '../../src/core/mirror/batches.ts';
 import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
 import { componentsOf } from '../../src/model/components.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, notSupported, supports } from '../../src/model/features.ts';
+import { FORMATS_DOCUMENTS } from '../../src/model/features.ts';
 import {
   FIRST_SCHEDULER_PARTITION,
   id,
@@ -57,9 +57,9 @@ export function mirrorSourceCall(context: RequestContext, request: MirrorSourceR
 }
 
 function* handle(context: RequestContext, request: MirrorSourceRequest): Handler {
-  const { loaded, registered, cluster, documents } = context.metadata;
+  const { loaded, registered, documents } = context.metadata;
   if (!loaded || !registered) return failed('UNAVAILABLE', 'the node is starting');
-  const refusal = supports(cluster, 'mirrorState') ? restoreRefusal(documents) : notSupported('mirrorState');
+  const refusal = restoreRefusal(documents);
   if (refusal !== null) return { ok: false, fault: refusal };
   if (request.action === 'cut') return yield* cut(context, request.version);
   if (request.action === 'read') return yield* read(context, request.log as PartitionId, request.offset);

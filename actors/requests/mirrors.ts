@@ -1,6 +1,5 @@
 /** Forwards the administration of mirrors to the node that manages them. */
 import { runAsOf } from '../../src/core/access/indirect.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import type { MirrorRequest } from '../../src/requests/mirrors.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
@@ -15,7 +14,6 @@ export function mirrorCall(context: RequestContext, ask: MirrorRequest, done: Do
   const runAs = runAsOf(security, context.principal?.());
   if (ask.action === 'list' && metadata.documents.list(MIRROR_DOCUMENTS).length === 0)
     done({ call: 'mirror', result: '[]' }, NO_HOLDS);
-  else if (!supports(metadata.cluster, 'mirrors')) refuse(done, notSupported('mirrors', 'INVALID_REQUEST'));
   else
     actor.ask<MirrorsRequest, MirrorsResponse>(
       leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),

@@ -1,6 +1,5 @@
 /** Starts MQTT's coordinators before a client of another protocol writes to one of their topics, perhaps a retained message. */
 import type { Result } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -18,8 +17,7 @@ const RETRY_WAIT_MS = 2_000;
 
 function isDue({ metadata, facts }: RequestServices, { settings, mirror }: Topic): boolean {
   if (!settings.mqttPrefix || mirror !== undefined || started.has(metadata)) return false;
-  const hasListener = facts.listeners?.some(({ name }) => name.startsWith('mqtt')) === true;
-  return hasListener && supports(metadata.cluster, 'mqttStart');
+  return facts.listeners?.some(({ name }) => name.startsWith('mqtt')) === true;
 }
 
 /**

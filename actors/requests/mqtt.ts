@@ -1,7 +1,6 @@
 /** Passes the administration of MQTT sessions and retained messages to the queue coordinators that own them. */
 import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type MqttQuery, type SessionPage, sessionOrder } from '../../src/model/mqtt/reports.ts';
 import { isFilter } from '../../src/model/mqtt/topics.ts';
@@ -50,12 +49,7 @@ function askAll(
 
 /** The reason why the request cannot be served, if there is one. */
 function check(context: RequestContext, request: MqttRequest, limited: Principal | undefined): Fault | null {
-  const { cluster } = context.metadata;
-  const isNew = request.call === 'mqttSessions' ? request.search !== '' : request.call !== 'mqttSession';
   const isSorted = request.call === 'mqttSessions' && request.sort !== undefined;
-  if (limited && !supports(cluster, 'ownParts')) return notSupported('ownParts', 'ACCESS_DENIED');
-  if (isSorted && !supports(cluster, 'ownParts')) return notSupported('ownParts', 'INVALID_REQUEST');
-  if (isNew && !supports(cluster, 'mqttCoordination')) return notSupported('mqttCoordination', 'INVALID_REQUEST');
   if ('filter' in request && !isFilter(request.filter))
     return fault(
       'INVALID_REQUEST',

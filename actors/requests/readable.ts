@@ -1,11 +1,8 @@
 /** Locates the partitions that can be read: those of topics, and those of `__consumer_offsets`, which coordinators serve. */
 import type { Address } from '../../runtime/actor.ts';
 import type { Result } from '../../src/model/faults.ts';
-import { ok } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
-import type { Topic } from '../../src/model/topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { coordinatorAddress } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
@@ -13,20 +10,14 @@ import type { PartitionRequest } from '../partition/contract.ts';
 import type { RequestContext } from './request-context.ts';
 import { partitionAt } from './topics.ts';
 
-export const offsetsTopic = ({ metadata }: RequestContext): Result<Topic> =>
-  supports(metadata.cluster, 'offsetsTopic')
-    ? ok(OFFSETS_TOPIC)
-    : { ok: false, fault: notSupported('offsetsTopic', 'UNKNOWN_TOPIC') };
-
 /** Only for reads. Other requests must not reach the state log behind a partition of `__consumer_offsets`. */
 export function locateReadable(
   context: RequestContext,
   topicPartition: TopicIdPartition,
   then: (partition: Result<PartitionId>) => void,
 ): void {
-  const topic = topicPartition.topic === OFFSETS_TOPIC.id ? offsetsTopic(context) : null;
-  if (topic === null) context.topics.locate(topicPartition, then);
-  else then(topic.ok ? partitionAt(topic.value, topicPartition) : topic);
+  if (topicPartition.topic === OFFSETS_TOPIC.id) then(partitionAt(OFFSETS_TOPIC, topicPartition));
+  else context.topics.locate(topicPartition, then);
 }
 
 export function leaderOfReadable(

@@ -5,7 +5,6 @@
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { fault } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
 import type { ControlRequest, FetchRequest } from '../../src/requests/request.ts';
@@ -19,7 +18,6 @@ import { clusterCall } from './cluster.ts';
 import { delegations } from './delegations.ts';
 import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
-import { isForwardedDryRun } from './dry-runs.ts';
 import { Fetches } from './fetches.ts';
 import { hasLargeResponse, LargeResponses } from './large-responses.ts';
 import { NEEDS_METADATA, whenLoaded } from './loaded.ts';
@@ -303,8 +301,6 @@ export class Requests {
       this.quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
     else if (!this.#context.metadata.loaded && NEEDS_METADATA.has(request.call))
       whenLoaded(this.#context, done, () => this.#forward(request, done));
-    else if (isForwardedDryRun(request) && !supports(this.#context.metadata.cluster, 'previews'))
-      refuse(done, notSupported('previews'));
     else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
   }
 }

@@ -3,7 +3,6 @@
 import type { RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
 import { canKeep } from '../../src/core/catalog/shortened-topics.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { topicProtection } from '../../src/model/protection.ts';
@@ -41,7 +40,6 @@ export function* submitSettings<Type extends Answer>(
   context: RequestContext,
   call: SettingsCall,
 ): Task<Result<CatalogReply<Type>>> {
-  if (!supports(context.metadata.cluster, 'protection')) return yield* catalogStep<Type>(context, call);
   const changes = yield* changesOf(context, call);
   if (!changes.ok) return changes;
   for (const change of changes.value) {

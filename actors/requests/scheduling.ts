@@ -5,7 +5,6 @@ import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
 import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { shortCrc32c } from '../../src/model/crc.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
-import { FEATURES, isInUse, notSupported, supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { Records } from '../../src/model/record.ts';
 import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
@@ -22,29 +21,19 @@ import { leaderAddress } from '../messaging/leaders.ts';
 import {
   FIRST_GUEST_ID,
   homeSchedulerOf,
-  needsFormat4,
   SCHEDULERS,
   type SchedulerRequest,
   type SchedulerResponse,
   schedulerAddress,
   schedulerOf,
 } from '../scheduler/contract.ts';
-import { countWithJobs, listWithJobs } from './delayed-jobs.ts';
 import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
-  const isNew = needsFormat4(request) || request.call === 'removeRepeat' || request.call === 'listRepeats';
-  if (isNew && !supports(context.metadata.cluster, 'repeats')) refuse(done, notSupported('repeats'));
-  else if ((request.call === 'countScheduled' || request.call === 'listScheduled') && request.withJobs) {
-    const { withJobs: _, ...plain } = request;
-    const ask = (then: Done): void => schedulingCall(context, plain, then);
-    if (!isInUse(context.metadata.documents, FEATURES.ownedJobs)) ask(done);
-    else if (plain.call === 'listScheduled') listWithJobs(context, plain, ask, done);
-    else ask((reply, holds) => (reply?.call === plain.call ? countWithJobs(context, reply, done) : done(reply, holds)));
-  } else if (request.call === 'claimChecks')
+  if (request.call === 'claimChecks')
     claimChecks(context, { ...request, principal: context.principal?.() ?? request.principal }, done);
   else if (request.call === 'countScheduled') countScheduled(context, request, done);
-  else if (request.call === 'listScheduled' && mayHaveGuests(context, request)) listBoth(context, request, done);
+  else if (request.call === 'listScheduled' && mayHaveGuests(request)) listBoth(context, request, done);
   else
     askScheduler(context, ownerOf(request), withSender(context, request), (reply) =>
       reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
@@ -85,10 +74,8 @@ function countScheduled(context: RequestContext, request: SchedulingRequest, don
 }
 
 /** Whether the topic's home scheduler may also hold messages for the partition. */
-const mayHaveGuests = ({ metadata }: RequestContext, request: ListScheduledRequest): boolean =>
-  request.id === undefined &&
-  schedulerOf(request) !== homeSchedulerOf(request.topic) &&
-  isInUse(metadata.documents, FEATURES.repeats);
+const mayHaveGuests = (request: ListScheduledRequest): boolean =>
+  request.id === undefined && schedulerOf(request) !== homeSchedulerOf(request.topic);
 
 /** The merged page ends with the first of the two pages that ends, because that scheduler may have more. */
 function listBoth(context: RequestContext, request: ListScheduledRequest, done: Done): void {

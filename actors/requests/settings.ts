@@ -1,7 +1,6 @@
 /** Reads the node's settings, and stores changes of the live ones in the metadata log. */
 
 import { fault } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
 import { namesOf } from '../../src/model/topic-defaults.ts';
 import { undoEntry } from '../../src/model/undo.ts';
@@ -13,7 +12,7 @@ import { changeSettings } from './retention-changes.ts';
 type Defaults = CatalogReply<'defaults'>;
 
 export function settingsCall(context: RequestContext, asked: SettingsRequest | AlterSettingsRequest, done: Done): void {
-  const { settings, metadata } = context;
+  const { settings } = context;
   if (settings === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no settings'));
   else if (asked.call === 'settings')
     askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
@@ -22,8 +21,6 @@ export function settingsCall(context: RequestContext, asked: SettingsRequest | A
   else {
     const plan = settings.plan(asked.changes);
     if (!plan.ok) refuse(done, plan.fault);
-    else if (plan.value.writes.some(({ json }) => json !== null) && !supports(metadata.cluster, 'liveSettings'))
-      refuse(done, notSupported('liveSettings', 'INVALID_SETTING'));
     else
       alterDefaults(context, plan.value, asked, done, () =>
         store(context, asked.validateOnly ? [] : plan.value.writes, done),

@@ -11,7 +11,6 @@ import { storageRefusal } from '../../src/model/app-storage.ts';
 import { unreachable } from '../../src/model/assert.ts';
 import type { ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
@@ -56,8 +55,6 @@ export class SchedulerCalls {
   readonly #repeater: Repeater;
   readonly #deduplication: Deduplication;
   readonly #forwarder: Forwarder;
-  /** The latest claim on each topic. They are not logged, so a new tenure refuses all earlier ones. */
-  readonly #claims = new Map<TopicId, number>();
 
   /** The state log must be writable. */
   constructor(tenure: Tenure, limits: SchedulerLimits) {
@@ -116,7 +113,6 @@ export class SchedulerCalls {
         done(this.#reschedule(ask));
         break;
       case 'listScheduled':
-        if (ask.claim !== undefined) this.#claims.set(ask.topic, ask.claim);
         listScheduled(this.#tenure, this.#payloads, ask, done);
         break;
       case 'countScheduled':
@@ -152,10 +148,8 @@ export class SchedulerCalls {
     const shiftMs = services.context.time.steppedMs - this.#tenure.steppedMs;
     if (shiftMs === 0) return;
     this.#tenure.steppedMs += shiftMs;
-    if (supports(services.client.metadata.cluster, 'agreedTime')) {
-      services.log.propose({ type: 'payloadEnd', offset: schedule.payloadEnd, shiftMs });
-      services.log.requestSnapshot();
-    }
+    services.log.propose({ type: 'payloadEnd', offset: schedule.payloadEnd, shiftMs });
+    services.log.requestSnapshot();
     this.#repeater.realign(shiftMs);
   }
 
@@ -216,8 +210,6 @@ export class SchedulerCalls {
         if (!offset.ok) return done(offset);
         const retried = this.#repeated(ask);
         if (retried !== null) return done(retried);
-        if (ask.claim !== undefined && ask.claim !== this.#claims.get(ask.topic))
-          return done(failed('UNAVAILABLE', 'the lookup of the ids of these jobs is out of date'));
         const shiftedBase = hasDates(ask) ? 0 : baseTime + this.#tenure.steppedMs - steppedMs;
         const reply = this.#enter(ask, shiftedBase, offset.value, sizes.value, this.#deduplication.duplicates(ask));
         this.#addOffsets(ask, reply, (whole) => done(ok(whole)));
@@ -457,8 +449,6 @@ export class SchedulerCalls {
       this.#forwarder.wake();
       this.#halves.reportAbandoned();
       this.#repeater.dropDeleted();
-      for (const topic of this.#claims.keys())
-        if (this.#tenure.services.client.topics.get(topic) === undefined) this.#claims.delete(topic);
       this.#forgetIdle();
       this.#payloads.clean(() => this.#cleanLater());
     });

@@ -49,10 +49,6 @@ export const homeSchedulerOf = (topic: TopicId): PartitionId => schedulerOf({ to
 /** A home scheduler numbers its messages for another scheduler's partition from here, so that a handle finds them. */
 export const FIRST_GUEST_ID = 2 ** 47;
 
-/** Whether the request stores records that releases before feature level 4 cannot read. */
-export const needsFormat4 = (ask: SchedulingRequest): boolean =>
-  ask.call === 'repeat' || (ask.call === 'schedule' && ask.ids !== undefined);
-
 export const schedulerAddress = (node: Address['node'], log: PartitionId): Address<SchedulerRequest> => ({
   node,
   name: `scheduler/${log}`,

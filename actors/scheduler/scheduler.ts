@@ -5,9 +5,7 @@
  * The handle by which a client cancels a delayed message contains the message's original due time. The scheduler therefore
  * remembers its latest 16 shifts for steps of the clock, so that it can still find the message of an older handle.
  *
- * When the clock steps, the scheduler logs a shift of the due times. It always writes a snapshot with the new due times
- * too, because a node below feature level 8 would ignore the shift. While the cluster is below that level, the
- * scheduler shifts nothing.
+ * When the clock steps, the scheduler logs a shift of the due times, and writes a snapshot with the new ones.
  *
  * Lives on: shard `key % shards`. View: the waiting messages of its partitions.
  */
@@ -17,7 +15,6 @@ import { decodeScheduleRecord, type ScheduleRecord } from '../../src/core/delive
 import { assert } from '../../src/model/assert.ts';
 import { eraseWithinMsOf } from '../../src/model/erasure.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import { notSupported, supports } from '../../src/model/features.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
@@ -25,12 +22,11 @@ import type { CompileCron } from '../../src/model/repeat.ts';
 import type { SchedulingReply } from '../../src/requests/scheduling.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { markInUse } from '../delivery/in-use.ts';
-import { StoredFeatures } from '../delivery/stored-features.ts';
 import type { WithServices } from '../requests/request-context.ts';
 import { StateLog, type StateMachine } from '../state/log.ts';
 import type { StateCodec } from '../state/record.ts';
 import { SchedulerCalls } from './calls.ts';
-import { needsFormat4, type SchedulerLimits, type SchedulerRequest, type SchedulerResponse } from './contract.ts';
+import type { SchedulerLimits, SchedulerRequest, SchedulerResponse } from './contract.ts';
 import { Tenure } from './tenure.ts';
 
 export interface SchedulerInit extends WithServices {
@@ -58,7 +54,6 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   readonly owner = 'schedulers';
   readonly #context: Context;
   readonly #client: BrokerClient;
-  readonly #features: StoredFeatures;
   readonly #log: StateLog<ScheduleRecord>;
   readonly #limits: SchedulerLimits;
   #tenure: Tenure;
@@ -74,7 +69,6 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
     this.#context = context;
     this.#limits = init.schedulerLimits;
     this.#client = new BrokerClient(context, init);
-    this.#features = new StoredFeatures(this.#client);
     this.#log = new StateLog(context, partition, this, init.codec, init.metadata);
     this.#tenure = new Tenure({
       context,
@@ -166,14 +160,10 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
         this.#usage = 'marked';
       });
     }
-    const isWaiting = this.#queued.some(({ ask }) => needsFormat4(ask)) && !this.#features.enable('repeats');
-    if (isWaiting && supports(this.#client.metadata.cluster, 'repeats')) return;
     if (this.#calls === null || this.#usage === 'marking') return;
     for (const incoming of this.#queued.splice(0)) {
       this.#serving.add(incoming);
-      if (isWaiting && needsFormat4(incoming.ask))
-        this.#complete(incoming, { ok: false, fault: notSupported('repeats') });
-      else this.#calls.serve(incoming.ask, (outcome) => this.#complete(incoming, outcome));
+      this.#calls.serve(incoming.ask, (outcome) => this.#complete(incoming, outcome));
     }
   }
 

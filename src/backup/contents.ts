@@ -54,8 +54,8 @@ const nothing = (): undefined => undefined;
 
 /** For queues that only replay their records. */
 const IDLE: QueueEnvironment = {
-  ...{ now: 0, dateLagMs: 0, deadPerQueue: 0, spills: true, isSpillFailing: false, replaying: true, rerouting: false },
-  ...{ isFullFor: never, lose() {}, mayShelve: never, mayExtend: never, isCrowding: never, deadLetterRefused: never },
+  ...{ now: 0, dateLagMs: 0, deadPerQueue: 0, isSpillFailing: false, replaying: true, rerouting: false },
+  ...{ isFullFor: never, lose() {}, mayShelve: never, isCrowding: never, deadLetterRefused: never },
   ...{ recordForExpiry: nothing, count: nothing, stalled: nothing, change: nothing, loadHead: nothing },
   ...{ touch: nothing, untouch: nothing, random: () => 0, restated: (expiresAt: number) => expiresAt },
 };

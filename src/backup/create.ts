@@ -7,7 +7,6 @@ import type { PortableRecord } from '../core/catalog/restore-checks.ts';
 import { PIN_MS } from '../model/backup.ts';
 import { batchesIn, hasValidCrc, readBaseOffset, readNextOffset, readRecordCount } from '../model/batch.ts';
 import { eraseWithinMsOf } from '../model/erasure.ts';
-import { supports } from '../model/features.ts';
 import { id as brand } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
@@ -87,7 +86,7 @@ export async function createBackup(target: Target, run: Run, options: CreateOpti
       notes.unshift(
         `backup ${previous?.id} had archived, missing or damaged objects (${lost}); this backup does not depend on them`,
       );
-    if (supports(created.manifest, 'backupAge') && !(await tell('succeeded', run.timeoutMs)))
+    if (!(await tell('succeeded', run.timeoutMs)))
       notes.push('the cluster could not record this backup, so its metric shows the age of an earlier one');
     return { ...created, notes };
   } finally {

@@ -93,13 +93,12 @@ function formerConsumers(backup: Contents, cluster: Cluster, source: Topic, read
   return found;
 }
 
-function nullIfUnknown(error: unknown): null {
-  if (error instanceof CallboardError && ['UNKNOWN_CALL', 'UNSUPPORTED_VERSION', 'TOPIC_DENIED'].includes(error.code))
-    return null;
+function nullIfDenied(error: unknown): null {
+  if (error instanceof CallboardError && error.code === 'TOPIC_DENIED') return null;
   throw error;
 }
 
-/** The consumers that would read a topic of this name. Null if the cluster runs an earlier release, or the user may not describe the topic. */
+/** The consumers that would read a topic of this name. Null if the user may not describe the topic. */
 async function waitingFor(
   run: Run,
   name: string,
@@ -108,7 +107,7 @@ async function waitingFor(
   const deadline = performance.now() + run.timeoutMs;
   for (;;) {
     const reply = await call(run, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
-      nullIfUnknown,
+      nullIfDenied,
     );
     const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
     if (missing === undefined)

@@ -5,7 +5,6 @@
 
 import { CallboardError } from '../client/index.ts';
 import { foldDependents, impactUnknown } from '../model/dependents.ts';
-import { notSupported } from '../model/features.ts';
 import type { Impact } from '../model/impact.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
 import { descendsFrom, existsText, restoredBefore } from '../model/restored-topics.ts';
@@ -67,15 +66,10 @@ export async function restoreTopics(
 }
 
 async function bringsConsumers(restore: Restore, topics: readonly Topic[]): Promise<boolean> {
-  const { backup, cluster, copy, run, choice } = restore;
+  const { backup, cluster, run, choice } = restore;
   if (choice.consumers === false || choice.as !== undefined) return false;
-  const isSupported = await copy.step('inspect', []).then(
-    () => true,
-    (error) => (isUnknownAction(error) || error.code === 'UNSUPPORTED_VERSION' ? false : Promise.reject(error)),
-  );
   const isDemanded = (choice.consumers ?? choice.queues ?? choice.plugins) !== undefined;
-  if (!isSupported && isDemanded) throw CallboardError.from(notSupported('consumerRestores', 'INVALID_REQUEST'));
-  if (!isSupported || isDemanded || cluster.isSource) return isSupported;
+  if (isDemanded || cluster.isSource) return true;
   const { repeats, notes } = await repeatsOf(backup, cluster, run, absent(cluster, topics));
   return repeats.length + notes.length > 0;
 }
@@ -125,11 +119,7 @@ async function repeatsImpact({ backup, cluster, run }: Restore, topics: readonly
   return { deleted: 0, effects: foldDependents(repeats).map(repeatedFor), notes };
 }
 
-/** A node of an earlier release takes the request for a malformed one. */
-const isUnknownAction = ({ message }: Error): boolean => message.startsWith('action: ');
-
 function explain(error: Error, { name }: Topic, { as }: TopicChoice): never {
-  if (isUnknownAction(error)) throw CallboardError.from(notSupported('topicRestores', 'INVALID_REQUEST'));
   if (as !== undefined || error.message !== existsText(name)) throw error;
   throw refusal(
     `${error.message}; if it was created after the backup, --consumers keeps its records behind the restored ones`,

@@ -55,11 +55,10 @@ export async function restoreBackup(
     call(run, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
   const metadata = await readMetadata(target, manifest);
   // Most refusals need not wait for the verification.
-  const { keyIds } = await step('check', {
+  const { keyIds = [] } = await step('check', {
     needs: { featureLevel: manifest.featureLevel, batchBytes: 0, keyIds: keyIdsOf(metadata) },
   });
-  const notes =
-    keyIds === undefined ? [] : [...missingMirrorKeys(metadata, keyIds), ...missingPluginKeys(metadata, keyIds)];
+  const notes = [...missingMirrorKeys(metadata, keyIds), ...missingPluginKeys(metadata, keyIds)];
   if (notes.length > 0 && !ignoreMirrorKeys)
     throw new CallboardError(
       'INVALID_REQUEST',

@@ -1,6 +1,5 @@
 /** Decides which records are erased from the middle of a log, and when. See docs/contributing/retention.md. */
 import { type Fault, fault } from './faults.ts';
-import { supports } from './features.ts';
 import { RESULT_PARTITIONS, resultsTopicOf } from './job.ts';
 import type { ShardMetadata } from './metadata/shared-metadata.ts';
 import { deadLetterTopicOf, definitionOf, retryTopicOf } from './named-queue.ts';
@@ -79,7 +78,7 @@ export function erasurePolicyOf(metadata: ShardMetadata, topic: Topic, partition
   const source = sourceNameOf(name);
   const withinMs = eraseWithinMsOf(metadata, topic);
   const isJobs = definitionOf(metadata.documents, source).settings.jobs === true;
-  if (!isRewritable(settings) || !supports(metadata.cluster, 'erasure')) return null;
+  if (!isRewritable(settings)) return null;
   const policy = (holders: Holders, defaultMs: number, expires = !keepUnconsumed): ErasurePolicy | null => {
     if (withinMs !== undefined) return { withinMs, holders, finishedMs: 0, retentionMs: expires ? retentionMs : -1 };
     return isJobs && defaultMs >= 0 ? { withinMs, holders, finishedMs: defaultMs, retentionMs: -1 } : null;

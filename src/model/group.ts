@@ -124,7 +124,7 @@ export interface MemberReport {
   readonly member: string;
   readonly instance?: string;
   readonly client: string;
-  /** The address from which it has joined. Absent if the node is of an earlier release. */
+  /** The address from which it has joined. */
   readonly host?: string;
   /** Absent without authentication, and until its first heartbeat after a failover. */
   readonly user?: string;

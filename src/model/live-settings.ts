@@ -104,5 +104,5 @@ export interface NodeSettings {
   /** The present value of `scheduler.delayMsMax`. */
   delayMsMax(): number;
   /** The present value of `undo.keepMs`. */
-  undoKeepMs(): number | 'auto';
+  undoKeepMs(): number;
 }

@@ -12,7 +12,6 @@ import {
   type QueueRef,
   type QueueReport,
   type QueueSettings,
-  WHOLE_QUEUE_DEFAULTS,
   wholeQueueSettingIn,
 } from './queue.ts';
 import { PRIORITY_MAX } from './queue-settings.ts';
@@ -88,17 +87,13 @@ export function needsIndex(settings: Partial<QueueSettings>): boolean {
   return priorityMax > 0 || lengthMax >= 0 || lengthBytesMax >= 0 || wholeQueueSettingIn(settings) !== undefined;
 }
 
-const DECLARED_DEFAULTS = Object.fromEntries(
-  Object.entries(QUEUE_DEFAULTS).filter(([name]) => !(name in WHOLE_QUEUE_DEFAULTS) && name !== 'protected'),
-) as Omit<QueueSettings, keyof typeof WHOLE_QUEUE_DEFAULTS | 'protected'>;
-
-/** The settings to send to a coordinator, which may run 0.2.0. Of its unknown ones, they name only those that the queue has had. */
-export const declaredSettings = ({ settings }: QueueDefinition) => ({ ...DECLARED_DEFAULTS, ...settings });
+/** The settings to send to a coordinator. */
+export const declaredSettings = ({ settings }: QueueDefinition): QueueSettings => ({ ...QUEUE_DEFAULTS, ...settings });
 
 /** The beginning as a start that the user has chosen. Clients send `begin` also if the program has not asked for it. */
 export const WHOLE_BACKLOG = { timestamp: 0 as Timestamp } as const;
 
-/** In the handshake: the node honours or refuses the start position of an indexed queue. Earlier releases ignore it. */
+/** In the handshake: the node honours or refuses the start position of an indexed queue. The 0.6.0 client reads it. */
 export const INDEXED_START = 'indexedStart';
 
 /** A start position matters only if it does. */

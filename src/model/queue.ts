@@ -93,10 +93,7 @@ export interface QueueSettings {
   readonly keepFailedMs: number;
 }
 
-/**
- * The settings that need one coordinator for the whole queue. A node of 0.2.0 refuses these names, even with these
- * values, and one of 0.3.0 refuses the last four.
- */
+/** The settings that need one coordinator for the whole queue. */
 export const WHOLE_QUEUE_DEFAULTS = {
   jobs: false,
   concurrencyMax: -1,
@@ -247,7 +244,6 @@ export interface QueueReport {
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
   readonly consumers: number;
-  // This and the next two are absent from a node of an earlier release.
   readonly workerCount?: number;
   /** Reported only for a queue that the request names. */
   readonly workers?: readonly QueueWorker[];

@@ -70,7 +70,7 @@ export interface RestoredState {
   readonly wholeQueues: readonly string[];
   /** The state logs in the hidden topic. Empty if no queue or delayed message returns. */
   readonly logs: readonly { readonly log: PartitionId; readonly begin: number; readonly end: number }[];
-  /** The markers of the stored features that the backup uses. */
+  /** The backup's format markers. Only a node of 0.6.0 reads them. */
   readonly markers: readonly string[];
   readonly definitions: readonly RestoredDocument[];
   /** The documents that replace those of a plugin's `api.state`. */

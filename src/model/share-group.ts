@@ -51,7 +51,7 @@ export type SessionOutcome =
   | {
       /** The session's partitions in order of preference, if the step fetches or closes. */
       readonly places: readonly TopicPartition[];
-      /** The session's id, if the step fetches. Earlier releases have none. */
+      /** The session's id, if the step fetches. */
       readonly id?: number;
       /** The forgotten partitions, or those of a replaced session. An earlier fetch may still wait for them. */
       readonly dropped?: readonly TopicPartition[];

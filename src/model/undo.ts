@@ -4,7 +4,6 @@
  */
 
 import type { Fault } from './faults.ts';
-import { supports } from './features.ts';
 import type { GroupLimits } from './group-limits.ts';
 import type { PartitionIndex, TopicId } from './ids.ts';
 import type { Effect } from './impact.ts';
@@ -14,13 +13,9 @@ import type { TopicSettings } from './topic.ts';
 import type { DefaultsChange } from './topic-defaults.ts';
 
 export const UNDO_DOCUMENTS = 'undo';
-/** Written by 0.6.0 in a new cluster. Without it, the nodes of that release give up every entry. */
-const NEW_CLUSTER_MARK = { namespace: 'undo-default', key: 'new-cluster' } as const;
 export const UNDO_ENTRIES_MAX = 1_000;
-const AUTO_KEEP_MS = 86_400_000;
-
-/** The setting `undo.keepMs`. */
-export type KeepSetting = number | 'auto';
+/** The default of `undo.keepMs`. */
+export const UNDO_KEEP_MS = 86_400_000;
 
 export interface UndoBase {
   readonly id: string;
@@ -125,17 +120,6 @@ export function undoEntries(documents: Documents): ReadonlyMap<string, UndoEntry
 }
 
 export const undoEntry = (documents: Documents, id: string): UndoEntry | undefined => undoEntries(documents).get(id);
-
-/** How long the cluster keeps things for undo. With 0 it keeps nothing. */
-export function undoKeepMs(
-  { cluster, documents }: { readonly cluster: { readonly featureLevel: number }; readonly documents: Documents },
-  setting: KeepSetting = 0,
-): number {
-  if (!supports(cluster, 'undo')) return 0;
-  if (setting !== 'auto') return setting;
-  const isMarked = documents.get(NEW_CLUSTER_MARK.namespace, NEW_CLUSTER_MARK.key) !== undefined;
-  return isMarked || supports(cluster, 'safeDefaults') ? AUTO_KEEP_MS : 0;
-}
 
 /** For how long after its action an entry is kept. */
 export const lifetimeOf = ({ keepMsMax }: UndoEntry, keepMs: number): number => Math.min(keepMs, keepMsMax ?? keepMs);

@@ -88,7 +88,7 @@ export interface RestoreReply {
   readonly batchBytesMax: number;
   /** What was adapted to this cluster. */
   readonly notes: readonly string[];
-  /** For `check`: the ids of the node's encryption keys. Absent from earlier releases. */
+  /** For `check`: the ids of the node's encryption keys. */
   readonly keyIds?: readonly string[];
   /** For `beginTopic`: the logs to fill, unless that is done. */
   readonly into?: RestoredTopic;

@@ -114,7 +114,6 @@ export interface ShardTree {
   /** At most 100 actors of each kind, the most troubled first. */
   readonly actors: readonly ActorStatus[];
   readonly kinds: readonly { readonly kind: string; readonly count: number }[];
-  // Absent if the node runs an earlier release.
   /** The share of the last 10 to 20 s in which its thread has worked. */
   readonly loadPercent?: number;
   /** Set if the shard did not respond. */
@@ -147,7 +146,7 @@ export interface TopicRoutes {
   readonly topic: TopicId;
   /** By partition. */
   readonly leaders: readonly number[];
-  /** The partition group of each partition. Absent on standalone and older nodes. */
+  /** The partition group of each partition. Absent on a standalone node. */
   readonly groups?: readonly number[];
 }
 
@@ -158,7 +157,7 @@ export interface RoutesReply {
   readonly nodes: readonly NodeRoute[];
   /** The node cannot reach the controller or has been removed, so its routes may be stale. */
   readonly isolated: boolean;
-  /** This node's admin port. Absent if the API is off, and in the replies of older nodes. */
+  /** This node's admin port. Absent if the API is off. */
   readonly admin?: { readonly port: number; readonly tls: boolean };
   /** Unknown topics are omitted. */
   readonly topics: readonly TopicRoutes[];

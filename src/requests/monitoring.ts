@@ -26,7 +26,7 @@ export interface ClientReport {
   readonly user?: string;
   readonly openedAt?: number;
   readonly unsentBytes?: number;
-  /** These six are absent on a node of an earlier release. The lists have the latest names. */
+  /** The lists have the latest names. */
   readonly produced?: FlowReport;
   readonly consumed?: FlowReport;
   readonly producesTo?: readonly string[];
@@ -40,14 +40,14 @@ export interface ClientReport {
 export interface ClientQuery {
   readonly search: string;
   readonly slow: boolean;
-  /** Only the connections of these users. Needs the feature `ownParts`, also in `disconnect`. */
+  /** Only the connections of these users. */
   readonly users?: readonly string[];
-  /** Only this connection, or the producers of this topic. A node of an earlier release ignores both. */
+  /** Only this connection, or the producers of this topic. */
   readonly actor?: string;
   readonly topic?: string;
-  /** Only the listeners whose name starts with this, in place of `search`, which a node of an earlier release still uses. */
+  /** Only the listeners whose name starts with this, in place of `search`. */
   readonly protocol?: string;
-  /** Only open AMQP connections, whose channels the result counts. That of an earlier release has no `channels`. */
+  /** Only open AMQP connections, whose channels the result counts. */
   readonly countsChannels?: boolean;
   /** Adds the channels and consumers of AMQP connections. */
   readonly inDetail?: boolean;
@@ -84,12 +84,11 @@ export interface NodeResources {
 }
 
 export type MonitorQuery =
-  /** A brief one leaves out the series of topics and queues, except on a node of an earlier release. */
+  /** A brief one leaves out the series of topics and queues. */
   | { readonly kind: 'samples'; readonly isBrief?: boolean }
   | { readonly kind: 'topicNames' }
   | { readonly kind: 'appUsage'; readonly names: readonly string[]; readonly reclaims: boolean }
   | ({ readonly kind: 'clients' } & ClientQuery)
-  /** A node of 0.2.0 does not answer these. */
   | { readonly kind: 'uses' | 'useScope' | 'unsavedUses' }
   /** Only for the own node. Without `among`, it asks for the users whose totals the shard would like to forget. */
   | { readonly kind: 'idleUsers'; readonly among?: readonly string[] }
@@ -113,7 +112,7 @@ export type MonitorQuery =
   | {
       readonly kind: 'call';
       readonly request: ControlRequest;
-      /** Adds {@link NodeResources} to the reply, except on nodes of 0.2.0. */
+      /** Adds {@link NodeResources} to the reply. */
       readonly withResources?: boolean;
     };
 

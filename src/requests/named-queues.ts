@@ -97,7 +97,7 @@ export type NamedQueueReply =
   | {
       readonly call: 'queueDefinitions';
       readonly definitions: readonly QueueDefinition[];
-      /** The broker's time in Unix ms, by which finished jobs age. Earlier releases do not send it. */
+      /** The broker's time in Unix ms, by which finished jobs age. */
       readonly now?: number;
       /** For a request with `name`, once all nodes have the feature `ownedJobs`. */
       readonly ownedJobs?: { readonly delayMsMax: number };

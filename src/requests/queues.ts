@@ -202,7 +202,7 @@ export type SingleQueueRequest =
    * Restarts a partition queue at another offset and voids its leases.
    * Only a mirror gives `unfinished`: the ascending offsets before `to` that stay.
    * Only RocketMQ gives `advances`: the id of a queue that moves forward to `to`, and keeps its later messages as they are.
-   * The request has no effect on a queue with another id, which has been reset since. Release 0.4.0 ignores the field.
+   * The request has no effect on a queue with another id, which has been reset since.
    */
   | (Call<'resetQueue'> &
       KeptForUndo &
@@ -238,7 +238,7 @@ export type QueueRequest =
       readonly name?: string;
       readonly extension?: string;
       readonly brief?: true;
-      /** Internal: only the queues of RocketMQ's POP groups. Release 0.5.0 ignores it. */
+      /** Internal: only the queues of RocketMQ's POP groups. */
       readonly popOnly?: true;
       /** Internal: the queue is being deleted, and so are its parts in topics that are kept for undo. */
       readonly dropsDormant?: { readonly undo: string | undefined };

@@ -340,7 +340,6 @@ export interface NodeReply {
   }[];
   readonly topics: number;
   readonly partitions: number;
-  // Absent in the replies of older nodes.
   /** The listeners of all protocols. */
   readonly listeners?: readonly ListenerStatus[];
   /** Why this cluster node is out of service. */

@@ -34,8 +34,6 @@ export interface ScheduleRequest extends TopicIdPartition {
   readonly delegation?: Delegation | undefined;
   /** Added by the broker: a protocol's own limit, which applies if `scheduler.delayMsMax` is lower. */
   readonly delayMsAllowed?: number;
-  /** Internal. The request is refused unless this is still the latest claim of a list on its topic. */
-  readonly claim?: number;
 }
 
 export interface ScheduleReply {
@@ -73,10 +71,6 @@ export interface ListScheduledRequest extends TopicIdPartition {
   readonly id?: number;
   /** Internal. Lists only messages that may have one of these `message-id`s. The topic must have had a key index. */
   readonly messageIds?: readonly string[];
-  /** Internal. Requests with an earlier claim on the topic are refused from now on, so the list misses none of them. */
-  readonly claim?: number | undefined;
-  /** Internal, as in `countScheduled`. Includes the delayed jobs of the topic's queue, for a client of 0.3.0. */
-  readonly withJobs?: true;
   readonly countMax: number;
 }
 
@@ -124,7 +118,7 @@ export type SchedulingRequest =
   | RescheduleRequest
   | ListScheduledRequest
   /** Both fields are internal. `review` asks for `findings` about the messages without a recorded user. */
-  | { readonly call: 'countScheduled'; readonly review?: ReviewQuery; readonly sizes?: true; readonly withJobs?: true };
+  | { readonly call: 'countScheduled'; readonly review?: ReviewQuery; readonly sizes?: true };
 
 export type SchedulingReply =
   | HalfMessageReply

@@ -16,6 +16,7 @@ import type { Documents } from '../model/metadata/documents.ts';
 import { didYouMean } from '../model/nearest.ts';
 import { quoteShort } from '../model/text.ts';
 import { type AlteredDefaults, effectiveDefaults } from '../model/topic-defaults.ts';
+import { UNDO_KEEP_MS } from '../model/undo.ts';
 import { checkSetting, conflictsOf } from './config.ts';
 import {
   flagName,
@@ -31,6 +32,10 @@ import {
 type Changed = Partial<Pick<Settings, (typeof AT_ONCE | typeof FOR_NEW_CONNECTIONS)[number]>>;
 
 const isSetting = (key: string): key is SettingKey => Object.hasOwn(rules, key);
+
+/** Release 0.6.0 could store `auto` for `undo.keepMs`, which stands for the default. */
+const parseStored = (key: SettingKey, value: unknown): unknown =>
+  key === 'undo.keepMs' && value === 'auto' ? UNDO_KEEP_MS : rules[key].parse(value);
 
 export class LiveSettings implements NodeSettings {
   /** Replaced at each change. */
@@ -73,7 +78,7 @@ export class LiveSettings implements NodeSettings {
     return this.current['scheduler.delayMsMax'];
   }
 
-  undoKeepMs(): number | 'auto' {
+  undoKeepMs(): number {
     return this.current['undo.keepMs'];
   }
 
@@ -84,7 +89,7 @@ export class LiveSettings implements NodeSettings {
     const problems: string[] = [];
     const stored: Record<string, unknown> = {};
     for (const { key, json } of documents.list(SETTINGS_DOCUMENTS)) {
-      const value = isSetting(key) && livenessOf(key) !== 'restart' ? rules[key].parse(JSON.parse(json)) : undefined;
+      const value = isSetting(key) && livenessOf(key) !== 'restart' ? parseStored(key, JSON.parse(json)) : undefined;
       if (value === undefined) problems.push(`${key}: this release cannot change it to ${json}`);
       else stored[key] = value;
     }

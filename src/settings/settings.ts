@@ -15,6 +15,7 @@ import {
   TOPIC_SETTINGS,
   type TopicSettings,
 } from '../model/topic.ts';
+import { UNDO_KEEP_MS } from '../model/undo.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from '../model/units.ts';
 import { adminRules } from './admin.ts';
 import { amqpRules } from './amqp.ts';
@@ -205,9 +206,9 @@ export const rules = {
     'auto',
   ),
   'undo.keepMs': setting(
-    'How long a deletion, a purge, a reset or a shortened retention can be undone; 0 makes them final. With auto it is a day.',
-    orAuto(time(0, 30 * 86_400_000)),
-    'auto',
+    'How long a deletion, a purge, a reset or a shortened retention can be undone; 0 makes them final.',
+    time(0, 30 * 86_400_000),
+    UNDO_KEEP_MS,
   ),
   'transactions.timeoutMsMax': setting(
     'Maximum transaction timeout that a producer may request.',

@@ -1,8 +1,3 @@
-/**
- * Copies the partitions of one mirror that a shard leads. Each source broker has one fetch in flight for all its
- * partitions, while the previous response is appended, so a broker takes the memory of two responses.
- */
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
@@ -86,7 +81,7 @@ export class Copier {
   /** Has the manager check that the source has not gone back in time. Over a slow link that outlasts a request. */
   *#checkSource(openedAt: number): Task {
     const host = this.#host;
-    while (supports(host.metadata.cluster, 'sourceChecks') && !this.#isClosed) {
+    while (!this.#isClosed) {
       const ageMs = host.context.monotonic() - openedAt;
       const manager = leaderAddress(host.metadata, MIRRORS_HOME, mirrorsAddress);
       const failure = yield* attempt(host.ask(manager, { type: 'checkSource', mirror: this.mirror.id, ageMs }));

@@ -1,7 +1,6 @@
 /** Creates, changes and deletes mirrors. A definition is stored only after the source has accepted it. */
 
 import { fault } from '../../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, markerOf } from '../../../src/model/features.ts';
 import { formatHostPort } from '../../../src/model/host-port.ts';
 import { type DocumentWrite, ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
 import {
@@ -224,7 +223,6 @@ export function* planMirror(
     // Other mirrors may have been created while the source was checked.
     checkCreation(host, name);
     yield* run.commit();
-    yield* host.write([markerOf('mirrors')], FORMATS_DOCUMENTS);
     if (mirror.acls && hadRules)
       yield* claimRules(
         host,

@@ -58,7 +58,7 @@ const WITHHELD = {
   denied:
     'queues, delayed messages, MQTT sessions and retained values, and AMQP queues are not copied, because the login may not alter the source cluster',
   unsupported:
-    'queues, delayed messages, MQTT sessions and retained values, AMQP queues, topic modes, schema bindings and settings such as keepUnconsumed and mqttPrefix are not copied while a node of either cluster runs an earlier release',
+    'queues, delayed messages, MQTT sessions and retained values, AMQP queues, topic modes, schema bindings and settings such as keepUnconsumed and mqttPrefix are not copied while a node of the source runs an earlier release',
 };
 
 /** Replaces the frozen topics of a reversal or rewind. */

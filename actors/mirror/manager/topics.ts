@@ -1,6 +1,5 @@
 /** Decides what each of the source's topics needs here: a new copy, a change, a reversal, or nothing. */
 
-import { supports } from '../../../src/model/features.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, isRewound, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
@@ -112,14 +111,13 @@ function planTopic(
   waiting: ReadonlySet<string>,
 ): void {
   const { name } = found;
-  const { settings, configText } = given;
+  const { settings, configText, facts } = given;
   const link = { name: mirror.name, id: mirror.id, state: 'copying', sourceTopic: found.id } as const;
   const plain: Follow = { action: 'follow', link, name, partitions: found.partitions.length, settings, configText };
   const topic = host.metadata.topic(name);
   const state = topic?.mirror?.id === mirror.id ? topic.mirror.state : null;
   const problem = (cause: MirrorProblem['cause'], message: string): void =>
     void plan.problems.push({ cause, topic: name, message });
-  const facts = supports(host.metadata.cluster, 'mirrorState') ? given.facts : undefined;
   if (facts && kafkaIdOf(mirror.cluster, facts.id) !== found.id) {
     problem('source', 'it is being recreated');
     return;

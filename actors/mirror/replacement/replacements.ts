@@ -4,7 +4,6 @@
  * queue positions and delayed messages. Until then the old topic is intact, so a replacement can always be abandoned.
  */
 import type { DiskSpace } from '../../../runtime/ports.ts';
-import { FORMATS_DOCUMENTS, markerOf, notSupported, supports } from '../../../src/model/features.ts';
 import { type Mirror, mirrorDocumentsUnder } from '../../../src/model/mirror/documents.ts';
 import { replacementNameOf, type StoredLink } from '../../../src/model/mirror/link.ts';
 import { attachmentOf, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
@@ -12,7 +11,7 @@ import type { Topic } from '../../../src/model/topic.ts';
 import { showBytes } from '../../../src/model/units.ts';
 import { resume } from '../../messaging/continuation.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import { MirrorError, type MirrorHost, refusal } from '../host.ts';
+import { type MirrorHost, refusal } from '../host.ts';
 import type { Follow } from '../manager/settings.ts';
 
 export const frozenOf = (host: MirrorHost, mirror: Mirror): Topic[] =>
@@ -21,11 +20,9 @@ export const frozenOf = (host: MirrorHost, mirror: Mirror): Topic[] =>
 export const replacementsOf = ({ client }: MirrorHost, { id }: Mirror): Topic[] =>
   [...client.topics.all()].filter(({ mirror }) => mirror?.id === id && mirror.replaces !== undefined);
 
-/** Refuses unless every node knows replacements, and this node has room for a second copy of its replicas. */
+/** Refuses unless this node has room for a second copy of its replicas. */
 export function* checkReplaceable(host: MirrorHost, topics: readonly Topic[], remedy: string): Task {
   const { metadata, context, init } = host;
-  if (!supports(metadata.cluster, 'replacements'))
-    throw new MirrorError(notSupported('replacements', 'INVALID_REQUEST'));
   const logs = topics
     .filter((topic) => metadata.topic(replacementNameOf(topic.id)) === undefined)
     .flatMap(({ partitions }) => partitions)
@@ -55,7 +52,6 @@ export function* createReplacement(host: MirrorHost, replaced: Topic, step: Foll
   const name = replacementNameOf(replaced.id);
   const existing = host.metadata.topic(name);
   if (existing !== undefined && existing.partitions.length >= step.partitions) return existing;
-  if (existing === undefined) yield* host.write([markerOf('replacements')], FORMATS_DOCUMENTS);
   // Two topics cannot have the same mapping, and an archive would keep the hidden name.
   const { mqttPrefix, amqpExchange, amqpVhost, archive: given, ...settings } = step.settings;
   const { archive: stored, ...storage } = step.storage ?? {};

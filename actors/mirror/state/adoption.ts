@@ -206,7 +206,7 @@ export class Adopter {
       yield* storeAdoption(this.#host, adoption, { ...adoption, logs });
       return yield* this.#install({ ...adoption, logs }, cut, scheduleCut);
     }
-    yield* markInUse(host, logs, scheduleCut.markers);
+    yield* markInUse(host, logs);
     const topics = this.#selected(adoption.topics);
     const used = new Set([...plan.adopted.values()].flatMap((unit) => [...unit.topics]));
     const rewind = rewindOf(host.metadata.documents, mirror.id);

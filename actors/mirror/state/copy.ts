@@ -1,15 +1,3 @@
-/**
- * Keeps cuts of the source's state. Nothing acts on them before a promotion.
- *
- * Each cut is saved once its logs are copied, with the list of the topics whose copies are `behind` it. For such a topic,
- * two earlier cuts are kept: the latest that it has reached, which a promotion would use, and the next, which it will reach
- * first. A topic that the source has deleted is behind all later cuts, and so keeps its last state.
- *
- * A cut covers up to 25 logs, and leaves out those that are not in use. The end offsets of the state logs of the 16
- * queue coordinators and the four schedulers are read at the same moment. The end offsets of the schedulers' four
- * payload logs and of the relocation log are read afterwards, so they include every record that the state refers to.
- */
-import { FORMATS_DOCUMENTS, markerOf, supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import {
   holdOf,
@@ -173,8 +161,7 @@ export class StateCopy {
     const host = this.#host;
     const at = Math.floor(host.context.now());
     const current = this.#current;
-    const isSupported = supports(host.metadata.cluster, 'mirrorState');
-    const answer = isSupported ? yield* sourceCut(source, current?.version ?? '') : 'unsupported';
+    const answer = yield* sourceCut(source, current?.version ?? '');
     this.withheld = typeof answer === 'string' ? answer : null;
     if (typeof answer === 'string' && this.saved) throw sourceError(`the source no longer shows its state (${answer})`);
     if (typeof answer === 'string') return;
@@ -190,7 +177,6 @@ export class StateCopy {
       this.#confirmedAt = at;
       return;
     }
-    if (this.saved === undefined) yield* host.write([markerOf('mirrorState')], FORMATS_DOCUMENTS);
     const topic = cut.logs.length > 0 ? yield* this.#copyLogs(source, cut) : undefined;
     this.#goals.set(at, yield* this.#readGoals());
     yield* this.#save([{ ...cut, at, topic: topic?.id ?? null }, ...this.cuts], definitions);

@@ -2,7 +2,6 @@
 
 import { assert } from '../../../src/model/assert.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS, markedBy } from '../../../src/model/features.ts';
 import { FIRST_SCHEDULER_PARTITION, type PartitionId } from '../../../src/model/ids.ts';
 import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import { ADOPTION, type Adoption, adoptionOf } from '../../../src/model/mirror/state.ts';
@@ -55,15 +54,14 @@ export function* suspendLogs(host: MirrorHost, adoption: Adoption): Task<Adoptio
   return { ...adoption, ends };
 }
 
-/** Records the coordinators and the stored features that the adopted state uses. */
-export function* markInUse(host: MirrorHost, logs: readonly PartitionId[], markers: readonly string[]): Task {
+/** Records the coordinators that the adopted state uses. */
+export function* markInUse(host: MirrorHost, logs: readonly PartitionId[]): Task {
   // A coordinator that is in use and does not answer keeps retention from deleting anything.
   const owners = logs.map((log) =>
     (isQueueLog(log) ? queueCoordinatorAddress : schedulerAddress)(host.context.node, log),
   );
-  const marks = (keys: readonly string[]) => keys.map((key) => ({ key, json: 'true' }));
-  yield* host.write(marks(owners.map(({ name }) => name)), IN_USE_DOCUMENTS);
-  yield* host.write(marks(markers).filter(markedBy), FORMATS_DOCUMENTS);
+  const marks = owners.map(({ name }) => ({ key: name, json: 'true' }));
+  yield* host.write(marks, IN_USE_DOCUMENTS);
 }
 
 export function* writeMerged(

@@ -6,12 +6,10 @@ import type { HeapBudget } from '../../../src/model/heap-account.ts';
 import { RELOCATION_LOG } from '../../../src/model/queue.ts';
 import type { BrokerClient } from '../../delivery/broker-client.ts';
 import type { RecordReader } from '../../delivery/record-reader.ts';
-import type { StoredFeatures } from '../../delivery/stored-features.ts';
 import type { StateCodec } from '../../state/record.ts';
 
 export interface BacklogOwner extends Pick<QueueEnvironment, 'now' | 'change' | 'lose'> {
   readonly client: BrokerClient;
-  readonly features: StoredFeatures;
   readonly reader: RecordReader;
   readonly state: QueueState;
   readonly init: {

@@ -95,7 +95,7 @@ export class Spiller {
     const { bytesMax, reserveBytes } = owner.init.indexBudget;
     if (owner.state.indexBytes <= OWN_SHARE * Math.min(bytesMax, reserveBytes || bytesMax)) return;
     this.#timer.within(POLL_MS);
-    if (this.#writing > 0 || !this.#exceeds(SPILL_FROM) || !owner.features.enable('spilling')) return;
+    if (this.#writing > 0 || !this.#exceeds(SPILL_FROM)) return;
     this.#roundFrom = this.#lastOffset;
     const batches: Draft[][] = [];
     let bytes = 0;

@@ -2,7 +2,7 @@
  * What a coordinator that moves as planned leaves for its successor: the state of live connections, which is otherwise
  * not logged. The notes count only if they are complete and nothing follows them in the state log.
  *
- * Notes are encoded as a change to a queue that does not exist, so that a node below feature level 7 ignores them.
+ * Notes are encoded as a change to a queue that does not exist.
  */
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';

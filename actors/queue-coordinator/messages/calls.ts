@@ -3,7 +3,6 @@ import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import type { Slot } from '../../../src/core/delivery/window.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { notSupported, supports } from '../../../src/model/features.ts';
 import { isForeign, isUnchecked, resultsTopicOf, tokenOf } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
@@ -250,11 +249,6 @@ export class MessageCalls implements JobHooks {
   *#change(queue: Queue, request: ChangeMessageRequest, caller: Caller): Task<QueueReply> {
     const engine = this.#engine;
     const { call, action, id, position } = request;
-    refuseIf(supports(engine.client.metadata.cluster, 'singleMessages') ? null : notSupported('singleMessages'));
-    refuseIf(
-      action !== 'remove' || supports(engine.client.metadata.cluster, 'ownedJobs') ? null : notSupported('ownedJobs'),
-    );
-    if (action !== 'retry') yield* wait((then) => engine.features.enable('singleMessages', then) && then());
     if (id !== undefined) {
       const changed = yield* this.#changeJob(queue, request, id, caller);
       const remaining = action === 'remove' && (yield* this.#remainingStates(queue, id, changed, caller));

@@ -1,59 +1,40 @@
 /**
- * Serves `addJobs`, which the outbox connector and clients of 0.3.0 send. They repeat a request whose response is lost, so
+ * Serves `addJobs`, which the outbox connector sends. It repeats a request whose response is lost, so
  * each round first looks for its tokens. The new jobs go through the mover, and the queue decides about their records.
  */
 
-import { delegationOf, onTopic } from '../../../src/core/access/indirect.ts';
 import { admit } from '../../../src/core/delivery/admission.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { checkDueTime } from '../../../src/core/delivery/schedule/admission.ts';
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { storageRefusal } from '../../../src/model/app-storage.ts';
 import { assert } from '../../../src/model/assert.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
-import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { isForeign, isUnchecked, JOB, JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
-import { KIB, MIB } from '../../../src/model/limits.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
 import { textHeader } from '../../../src/model/properties.ts';
 import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import { homeSchedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
 import type { Commits, Moves } from '../roles.ts';
 import type { Router } from '../router.ts';
 import { finishedTokens } from './finished-jobs.ts';
 import type { JobIntake } from './job-intake.ts';
-import { findHolders, hashOfId, isUnfinished } from './job-search.ts';
+import { findHolders, isUnfinished } from './job-search.ts';
 import { findScheduled, type ScheduledJobs } from './scheduled-jobs.ts';
-import {
-  all,
-  askScheduler,
-  attempt,
-  catchUp,
-  checkExists,
-  confirmLeadership,
-  latestRecords,
-  pause,
-  refuseIf,
-  unwrap,
-} from './steps.ts';
+import { attempt, catchUp, checkExists, latestRecords, pause, refuseIf, unwrap } from './steps.ts';
 
 interface NewJob {
   readonly id: string;
   /** A request that is sent again has the same one. */
   readonly token: string | undefined;
   readonly message: NewMessage;
-  /** Positive if it goes to a scheduler, as it must while a node runs 0.3.0. */
-  readonly delayMs: number;
 }
 
 interface Addition {
-  readonly request: AddJobsRequest;
   readonly caller: Caller;
   readonly jobs: readonly NewJob[];
 }
@@ -62,8 +43,6 @@ const WAITING_BYTES_MAX = 8 * MIB;
 const TOKEN_CHARS_MAX = 64;
 const IF_FREE = textHeader(JOB.ifExists, 'keep');
 const JOB_BYTES = 600;
-/** The scheduler reads a whole batch to deliver one of its messages. */
-const SCHEDULED_BATCH_BYTES = 16 * KIB;
 const MOVE_RETRY_MS = 5;
 const MOVE_MS_MAX = 5_000;
 
@@ -107,7 +86,7 @@ export class JobAdder {
     charge(1);
     attempt(this.#admit(queue, request), (jobs) => {
       if (!Array.isArray(jobs)) return finish(jobs);
-      const addition = { request, jobs, caller: { ...rest, commit: finish } };
+      const addition = { jobs, caller: { ...rest, commit: finish } };
       if (this.#waiting.get(queue)?.push(addition) !== undefined) return;
       this.#waiting.set(queue, [addition]);
       this.#nextRound(queue);
@@ -132,7 +111,7 @@ export class JobAdder {
       refuseIf(checkDueTime(now + delayMs, now, this.#engine.init.requests.settings?.delayMsMax() ?? Infinity));
     return results.map(unwrap).map((given, index) => {
       const delayMs = delaysMs[index] ?? 0;
-      const delay = delayMs > 0 && this.#ownsDelays ? [textHeader(JOB.delay, delayMs)] : [];
+      const delay = delayMs > 0 ? [textHeader(JOB.delay, delayMs)] : [];
       const message = { ...given, headers: [...given.headers, IF_FREE, ...delay] };
       const admitted = admit(message, topic, this.#engine.now, 0);
       const jobId = ownIdOf(message.headers);
@@ -140,17 +119,8 @@ export class JobAdder {
       refuseIf(
         jobId === undefined ? fault('INVALID_RECORD', 'a job needs a message-id header of 1 to 256 characters') : null,
       );
-      return {
-        id: jobId as string,
-        token: tokenOf(message),
-        message,
-        delayMs: delay.length > 0 ? 0 : delayMs,
-      };
+      return { id: jobId as string, token: tokenOf(message), message };
     });
-  }
-
-  get #ownsDelays(): boolean {
-    return supports(this.#engine.client.metadata.cluster, 'ownedJobs');
   }
 
   /** A request that shares an id with an earlier one waits for the next round. */
@@ -176,14 +146,10 @@ export class JobAdder {
   }
 
   *#round(queue: Queue, round: readonly Addition[], ids: readonly string[]): Task<(QueueReply | Fault)[]> {
-    const engine = this.#engine;
     const jobs = round.flatMap((addition) => addition.jobs);
-    const claim = engine.client.context.random.next();
     const refused = new Map<string, string>();
     this.#refused.set(queue, refused);
-    const { known, holders } = yield* this.#lookUp(queue, jobs, ids, claim, refused);
-    // The claim of a deposed coordinator may be later than that of its successor.
-    if (jobs.some(({ delayMs }) => delayMs > 0)) yield* confirmLeadership(engine);
+    const { known, holders } = yield* this.#lookUp(queue, jobs, ids, refused);
     const refusals = new Map<NewJob, string>();
     const failures = new Map<Addition, Fault>();
     for (const addition of round) {
@@ -195,7 +161,7 @@ export class JobAdder {
         else holders.set(job.id, fresh[fresh.push(job) - 1]?.token ?? '');
       }
       const failure = yield* wait<Fault | undefined>((then) =>
-        attempt(this.#store(queue, addition, fresh, claim), then),
+        attempt(this.#store(queue, addition.caller, fresh), then),
       );
       if (failure !== undefined) failures.set(addition, failure);
     }
@@ -214,13 +180,13 @@ export class JobAdder {
   }
 
   /** The tokens of the jobs that were added before, and for each id in use, the token of its job. */
-  *#lookUp(queue: Queue, jobs: readonly NewJob[], ids: readonly string[], claim: number, refused: Map<string, string>) {
+  *#lookUp(queue: Queue, jobs: readonly NewJob[], ids: readonly string[], refused: Map<string, string>) {
     const engine = this.#engine;
     const table = this.#intake.idsOf(queue);
     const known = new Set<string | undefined>();
     const holders = new Map<string, string>();
-    if (table.mayBeScheduled || !this.#ownsDelays) {
-      const { jobs: scheduled } = yield* findScheduled(engine, queue, ids, { claim });
+    if (table.mayBeScheduled) {
+      const { jobs: scheduled } = yield* findScheduled(engine, queue, ids);
       this.#scheduled.resumeCancellations(queue, scheduled);
       for (const [id, { held }] of scheduled) {
         known.add(tokenOf(held));
@@ -238,10 +204,10 @@ export class JobAdder {
       known.add(record.token);
       if (typeof holder === 'string') refused.set(record.token ?? '', holder);
     }
-    // A dropped duplicate may hide a job's record, and a job that was cancelled in a scheduler has left none.
-    const doubtful = jobs.filter(({ id, token, delayMs }) => {
+    // A dropped duplicate may hide a job's record.
+    const doubtful = jobs.filter(({ id, token }) => {
       const record = latest.get(id);
-      return !known.has(token) && (delayMs > 0 || (record !== undefined && isUnchecked(record)));
+      return !known.has(token) && record !== undefined && isUnchecked(record);
     });
     for (const state of doubtful.length > 0 ? (['cancelled', 'completed', 'failed'] as const) : [])
       for (const token of yield* finishedTokens(engine, queue, state, [...new Set(doubtful.map(({ id }) => id))]))
@@ -249,30 +215,11 @@ export class JobAdder {
     return { known, holders };
   }
 
-  *#store(queue: Queue, { request, caller }: Addition, jobs: readonly NewJob[], claim: number): Task<undefined> {
+  *#store(queue: Queue, caller: Caller, jobs: readonly NewJob[]): Task<undefined> {
     checkExists(this.#engine, queue);
     refuseIf(caller.recheck());
-    const delayed = jobs.filter(({ delayMs }) => delayMs > 0);
-    for (const { id } of delayed) this.#intake.idsOf(queue).addScheduled(hashOfId(id));
-    yield* all([...batchesOf(delayed)].map((some) => this.#schedule(request, caller, some, claim)));
-    for (const { message, delayMs } of jobs) if (delayMs === 0) yield* this.#move(message);
+    for (const { message } of jobs) yield* this.#move(message);
     return undefined;
-  }
-
-  *#schedule({ topic }: AddJobsRequest, { principal }: Caller, jobs: readonly NewJob[], claim: number): Task {
-    const { init, security, now, client } = this.#engine;
-    const builder = new BatchBuilder();
-    for (const { message } of jobs) builder.add(now, message.key, message.value, message.headers);
-    yield* askScheduler(this.#engine, homeSchedulerOf(topic), {
-      call: 'schedule',
-      topic,
-      partition: id<PartitionIndex>(0),
-      batch: builder.finish(init.codec.crc32c),
-      times: jobs.map(({ delayMs }) => delayMs),
-      relative: true,
-      claim,
-      delegation: delegationOf(security, principal, [onTopic('write', client.topics.get(topic)?.name)]),
-    });
   }
 
   *#move(message: NewMessage): Task {
@@ -291,17 +238,4 @@ function replyOf(holders: readonly (string | undefined)[]): QueueReply {
   const added = holders.map((holder) => holder === undefined);
   const tokens = holders.map((holder = '') => (holder.length > TOKEN_CHARS_MAX ? '' : holder));
   return { call: 'addJobs', added, ...(added.includes(false) && { tokens }) };
-}
-
-function* batchesOf(jobs: readonly NewJob[]): Generator<NewJob[]> {
-  let batch: NewJob[] = [];
-  let bytes = 0;
-  for (const job of jobs) {
-    batch.push(job);
-    bytes += contentBytes(job.message);
-    if (bytes < SCHEDULED_BATCH_BYTES && job !== jobs.at(-1)) continue;
-    yield batch;
-    batch = [];
-    bytes = 0;
-  }
 }

@@ -34,7 +34,7 @@ export class JobIds {
   #table: IdTable | null = null;
   #isComplete = false;
   #charged = 0;
-  /** The jobs that were in a scheduler when the table was built, or have gone to one since. */
+  /** The jobs that were in a scheduler when the table was built. */
   #scheduled = 0;
   /** No table is built before this time, unless the queue has fewer jobs than `length`. */
   #resumes = { atMs: 0, length: 0 };
@@ -47,7 +47,7 @@ export class JobIds {
     this.#user = queue.runAs?.user;
   }
 
-  /** A scheduler may have a job that the queue has accepted, as in 0.3.0. */
+  /** A scheduler may have a job that the queue has accepted. Only earlier releases stored such jobs. */
   get mayBeScheduled(): boolean {
     return !this.#queue.isSoleOwner && (!this.#isComplete || this.#scheduled > 0);
   }
@@ -71,11 +71,6 @@ export class JobIds {
   add(hash: number, offset: number): void {
     for (const listener of this.listeners) listener(hash, offset);
     if (this.#table?.add(hash, offset) === false) this.#giveUp();
-  }
-
-  addScheduled(hash: number): void {
-    this.#scheduled++;
-    this.add(hash, 0);
   }
 
   /** The id is free only once the job's end is committed, because a successor would otherwise drop its next job. */
@@ -177,7 +172,10 @@ export class JobIds {
     if (!queue.isSoleOwner)
       yield* forEachScheduled(engine, queue, (message) => {
         refuseIf(this.#table === table ? null : IN_TRANSIT);
-        if (!isForeign(message) && idHashOf(message) !== 0) this.addScheduled(idHashOf(message));
+        const hash = idHashOf(message);
+        if (isForeign(message) || hash === 0) return;
+        this.#scheduled++;
+        this.add(hash, 0);
       });
     return undefined;
   }

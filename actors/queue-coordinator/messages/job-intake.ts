@@ -6,7 +6,6 @@ import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { indexIn, type Span } from '../../../src/core/delivery/record-cache.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import {
   headerDuration,
@@ -159,7 +158,7 @@ export class JobIntake implements Screen {
       return from;
     }
     intake.ids.doubt();
-    intake.verdicts = decide(queue, doubtful, holders as Holders, inquiry);
+    intake.verdicts = decide(doubtful, holders as Holders, inquiry);
     return end;
   }
 
@@ -169,8 +168,7 @@ export class JobIntake implements Screen {
    */
   #select(queue: Queue, intake: Intake, messages: readonly StoredMessage[], first: number, limit: number) {
     const { ids } = intake;
-    const isExtended = this.#engine.mayExtend(queue);
-    const mayWait = supports(this.#engine.client.metadata.cluster, 'ownedJobs');
+    queue.extend();
     const seen = new Map<number, StoredMessage>();
     const doubtful = new Set<StoredMessage>();
     let end = limit;
@@ -181,28 +179,12 @@ export class JobIntake implements Screen {
       const isChecked = hash === 0 || (!ids.mayBeScheduled && !isUnchecked(message));
       const earlier = isChecked ? undefined : seen.get(hash);
       const mayBeTaken = !isChecked && (earlier !== undefined || ids.offsetsOf(hash)?.length !== 0);
-      // During an upgrade, only the client knows that the cluster has the feature, which this node may not have heard yet.
-      const waits = !isExtended && (delayOf(message) > 0 || replaces(message)) && (mayWait || !isForeign(message));
-      if (
-        waits ||
-        this.#awaitsFormat(message) ||
-        at - first >= JOBS_PER_REQUEST_MAX ||
-        (mayBeTaken && at > first && replaces(message))
-      )
-        end = at === first ? 0 : message.logOffset;
+      if (at - first >= JOBS_PER_REQUEST_MAX || (mayBeTaken && at > first && replaces(message)))
+        end = message.logOffset;
       else if (mayBeTaken) doubtful.add(earlier ?? message).add(message);
       if (hash !== 0 && !seen.has(hash)) seen.set(hash, message);
     }
     return { end, doubtful: [...doubtful].sort((one, other) => one.logOffset - other.logOffset) };
-  }
-
-  /** While a node runs 0.4.0, a job with a date goes by its delay. */
-  #dateOf(message: StoredMessage): number | undefined {
-    return supports(this.#engine.client.metadata.cluster, 'datedJobs') ? dateOf(message) : undefined;
-  }
-
-  #awaitsFormat(message: StoredMessage): boolean {
-    return this.#dateOf(message) !== undefined && !this.#engine.features.enable('datedJobs');
   }
 
   /** The log to which clients add jobs, if a successor can route it before the others. */
@@ -264,7 +246,7 @@ export class JobIntake implements Screen {
 
   /** Cancels a job that the first record replaces. A successor then finds the id free, and so decides the same. */
   #makeWay(queue: Queue, inquiry: Inquiry, [first]: StoredMessage[], holders: Holders): Task<undefined> | null {
-    const id = first !== undefined && queue.isExtended && replaces(first) ? ownIdOf(first.headers) : undefined;
+    const id = first !== undefined && replaces(first) ? ownIdOf(first.headers) : undefined;
     if (id === undefined) return null;
     const waiting = holders.get(id)?.find((holder) => isUnfinished(holder) && holder.state !== 'running');
     return waiting !== undefined || inquiry.scheduled?.has(id) ? this.#replace(queue, inquiry, id, waiting) : null;
@@ -304,7 +286,7 @@ export class JobIntake implements Screen {
       return null;
     }
     if (idHash !== 0) intake.ids.add(idHash, logOffset);
-    return queue.isExtended ? { idHash, delayMs: delayOf(message), dueAt: this.#dateOf(message), behind: verdict } : {};
+    return queue.isExtended ? { idHash, delayMs: delayOf(message), dueAt: dateOf(message), behind: verdict } : {};
   }
 
   reset(): void {
@@ -396,7 +378,6 @@ export class JobIntake implements Screen {
 }
 
 function decide(
-  { isExtended }: Queue,
   records: readonly StoredMessage[],
   holders: Holders,
   { scheduled }: Inquiry,
@@ -413,7 +394,7 @@ function decide(
       ? shortToken(latest.token)
       : delayed && tokenOf(delayed) !== token && shortToken(tokenOf(delayed));
     const holder = admitted.get(id) ?? other;
-    const follows = latest?.state === 'running' && !admitted.has(id) && isExtended && replaces(record);
+    const follows = latest?.state === 'running' && !admitted.has(id) && replaces(record);
     if (follows) verdicts.set(record, latest.entry.position);
     if (typeof holder === 'string' && !follows) verdicts.set(record, holder);
     else admitted.set(id, shortToken(token));

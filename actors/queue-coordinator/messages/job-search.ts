@@ -102,14 +102,11 @@ export class JobSearch {
 
   *#locate(topicPartition: TopicPartition): Task {
     for (let rest = this.#unlocated; rest.length > 0; ) {
-      const {
-        hits,
-        messages,
-        answered = 0,
-      } = yield* searchTopic(this.#engine, topicPartition, { latest: rest, hits: true });
-      // A node of 0.3.0 responds with the latest records instead.
-      for (const [first = 0, last = first] of hits ?? messages.map(({ offset }) => [offset]))
-        this.#ranges.add(first, last);
+      const { hits = [], answered = 0 } = yield* searchTopic(this.#engine, topicPartition, {
+        latest: rest,
+        hits: true,
+      });
+      for (const [first = 0, last = first] of hits) this.#ranges.add(first, last);
       rest = rest.slice(answered);
     }
   }

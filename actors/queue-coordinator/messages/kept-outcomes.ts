@@ -6,7 +6,6 @@
 import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import type { Principal } from '../../../src/model/access.ts';
-import { supports } from '../../../src/model/features.ts';
 import { type JobOutcome, RESULT_PARTITIONS, resultsTopicOf } from '../../../src/model/job.ts';
 import { outcomesIn } from '../../../src/model/kept-jobs.ts';
 import {
@@ -89,9 +88,8 @@ export class KeptOutcomes {
   /** Waits until the jobs that have finished so far are in their topics. */
   *#open(): Task<Outcome[] | undefined> {
     const { client, mover, security } = this.#engine;
-    const { cluster, documents } = client.metadata;
+    const { documents } = client.metadata;
     const names = [resultsTopicOf(this.#queue.ref.name), this.#queue.settings.deadLetterTopic];
-    if (!supports(cluster, 'jobQuestions')) return undefined;
     yield* awaitMoves(this.#engine, names);
     const rights = names.flatMap((name) => [{ action: 'read', type: 'group', name } as const, onTopic('read', name)]);
     if (mover.lacksSpace || (this.#principal && denyIndirect(security, this.#principal, rights))) return undefined;

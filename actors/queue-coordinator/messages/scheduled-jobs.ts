@@ -1,5 +1,5 @@
 /**
- * The jobs that wait in a scheduler: those that 0.3.0 or its client has delayed, and the delayed messages of other
+ * The jobs that wait in a scheduler: those that an earlier release has stored there, and the delayed messages of other
  * protocols. They arrive as records when they are due.
  *
  * The table of ids includes such jobs, and lookups also ask the schedulers until none of these jobs is left.
@@ -75,22 +75,19 @@ export function* forEachScheduled(engine: Queues, queue: Queue, visit: (message:
   }
 }
 
-/**
- * Of several with one id, it takes one that the queue has accepted. Without `withValues`, the jobs have only their headers.
- * @param claim makes the schedulers refuse the jobs of earlier claims.
- */
+/** Of several with one id, it takes one that the queue has accepted. Without `withValues`, the jobs have only their headers. */
 export function* findScheduled(
   engine: Queues,
   queue: Queue,
   ids: readonly string[],
-  { claim, withValues = false }: { readonly claim?: number; readonly withValues?: boolean } = {},
+  { withValues = false }: { readonly withValues?: boolean } = {},
 ): Task<{ jobs: Map<string, ScheduledJob>; answered: number }> {
   const jobs = new Map<string, ScheduledJob>();
   function* search([scheduler, { topic, partition }]: readonly [PartitionId, TopicPartition]): Task<number> {
     let done = 0;
     do {
       const messageIds = ids.slice(done, done + JOBS_PER_REQUEST_MAX);
-      const call = { call: 'listScheduled', topic, partition, messageIds, claim, countMax: 0 } as const;
+      const call = { call: 'listScheduled', topic, partition, messageIds, countMax: 0 } as const;
       const reply = yield* askScheduler(engine, scheduler, call);
       for (const job of jobsIn(reply, scheduler)) {
         const id = ownIdOf(job.held.headers) ?? '';

@@ -17,7 +17,7 @@ import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, runTask, type Task, wait } from '../../messaging/task.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
-import type { Commits, Queues } from '../roles.ts';
+import type { Queues } from '../roles.ts';
 import type { Router } from '../router.ts';
 
 const MOVES_MS_MAX = 5_000;
@@ -69,11 +69,6 @@ export function checkExists(engine: Queues, queue: Queue): void {
 }
 
 export const pause = ({ client }: Queues, ms: number): Task => wait((then) => void client.after(ms, () => then()));
-
-export function* confirmLeadership(engine: Commits): Task {
-  // The state log also calls back when this coordinator ends, which the timer does not.
-  refuseIf(yield* wait((then) => engine.whenConfirmed((failure) => engine.client.after(0, () => then(failure)))));
-}
 
 /** Runs the tasks at the same time, and fails once all have ended if one has. */
 export function* all<T>(tasks: readonly Task<T>[]): Task<T[]> {

@@ -19,7 +19,7 @@ import type { Fault } from '../../../src/model/faults.ts';
 import type { HeapBudget } from '../../../src/model/heap-account.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { hasOutcomeName } from '../../../src/model/kept-jobs.ts';
-import { mayProceedUnkept, type QueueShare, type QueueUndo, undoEntry, undoKeepMs } from '../../../src/model/undo.ts';
+import { mayProceedUnkept, type QueueShare, type QueueUndo, undoEntry } from '../../../src/model/undo.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';
 import type { WithServices } from '../../requests/request-context.ts';
 import { DEFERRED } from '../../state/proposals.ts';
@@ -121,7 +121,7 @@ export class Keeper {
   ): void {
     const { client, init, now } = this.#owner;
     const { metadata } = client;
-    const keeps = undoKeepMs(metadata, init.requests.settings?.undoKeepMs()) > 0;
+    const keeps = (init.requests.settings?.undoKeepMs() ?? 0) > 0;
     // The other coordinators' shares alone would undo only a part of the action.
     const giveUp = (): void => {
       if (keeps) this.forget([action.id]);

@@ -2,7 +2,6 @@
 import { componentsOf, consumesTopic } from '../../../src/model/components.ts';
 import type { Dependents } from '../../../src/model/dependents.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
-import { notSupported, supports } from '../../../src/model/features.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
@@ -15,11 +14,9 @@ import { Survey } from './survey.ts';
 const ABSENT = id<TopicId>(0);
 
 export function dependentsCall(context: RequestContext, request: DependentsRequest, done: Done): void {
-  if (!supports(context.metadata.cluster, 'dependents')) refuse(done, notSupported('dependents'));
-  else
-    runTask(request.of === 'topic' ? ofTopic(context, request) : ofConsumer(context, request), (result) =>
-      result.ok ? done({ call: 'dependents', ...result.value }, NO_HOLDS) : refuse(done, result.fault),
-    );
+  runTask(request.of === 'topic' ? ofTopic(context, request) : ofConsumer(context, request), (result) =>
+    result.ok ? done({ call: 'dependents', ...result.value }, NO_HOLDS) : refuse(done, result.fault),
+  );
 }
 
 export const allTopics = ({ topics }: RequestContext): Task<Result<readonly Topic[]>> =>

@@ -3,7 +3,6 @@
 import { componentsOf } from '../../../src/model/components.ts';
 import { sumOfImpacts } from '../../../src/model/dependents.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { notSupported, supports } from '../../../src/model/features.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
 import { consumerText } from '../../../src/model/impact-text.ts';
 import type { SettingChange } from '../../../src/model/live-settings.ts';
@@ -25,13 +24,11 @@ const EXPIRING_OFFSETS =
   'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages, unless they have unread messages and are not Kafka groups. With auto, only Kafka groups lose them. They are not counted; see "callboard group list".';
 
 export function previewCall(context: RequestContext, request: PreviewRequest, done: Done): void {
-  if (!supports(context.metadata.cluster, 'previews')) refuse(done, notSupported('previews'));
-  else
-    runTask(preview(context, request), (impact) =>
-      impact.ok
-        ? done({ call: request.call, impact: impact.value } as PreviewReply, NO_HOLDS)
-        : refuse(done, impact.fault),
-    );
+  runTask(preview(context, request), (impact) =>
+    impact.ok
+      ? done({ call: request.call, impact: impact.value } as PreviewReply, NO_HOLDS)
+      : refuse(done, impact.fault),
+  );
 }
 
 function preview(context: RequestContext, request: PreviewRequest): Task<Result<Impact>> {

@@ -1,7 +1,6 @@
 /** Refuses to add a topic to a queue if the queue could not keep its guarantees there. */
 
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { notSupported, supports } from '../../../src/model/features.ts';
 import { minuteText } from '../../../src/model/impact-text.ts';
 import { resultsTopicOf } from '../../../src/model/job.ts';
 import { missingJobSettings } from '../../../src/model/job-topic.ts';
@@ -18,25 +17,22 @@ import { consumes, listParts } from './parts.ts';
 export function* checkAddedTopics(
   context: RequestContext,
   { name, from = 'begin' }: DefineQueueRequest,
-  { kind, settings: { jobs, ordered = 'none' } }: QueueDefinition,
+  { settings: { jobs, ordered = 'none' } }: QueueDefinition,
   topics: readonly Topic[],
 ): Task<Fault | null> {
   const isNew = (): boolean => definitionOf(context.metadata.documents, name).kind === 'unused';
-  const ignoresStart =
-    kind === 'indexed' && typeof from === 'object' && !supports(context.metadata.cluster, 'indexedStart');
   const lacksSetup = (topic: Topic): boolean =>
     jobs === true &&
     topic.name !== retryTopicOf(name) &&
     (isCompacted(topic.settings) || missingJobSettings(topic) !== null);
   const mayReorder = ({ grownAt }: Topic): boolean => ordered !== 'none' && from === 'begin' && grownAt !== undefined;
   const mayRepeat = jobs && from === 'begin' && isNew();
-  const doubtful = topics.filter((topic) => ignoresStart || mayRepeat || lacksSetup(topic) || mayReorder(topic));
+  const doubtful = topics.filter((topic) => mayRepeat || lacksSetup(topic) || mayReorder(topic));
   if (doubtful.length === 0) return null;
 
   const parts = isNew() ? undefined : yield* listParts(context, name);
   if (parts?.ok === false) return parts.fault;
   for (const topic of doubtful.filter(({ id }) => !parts?.value.some((part) => consumes(part, id)))) {
-    if (ignoresStart) return notSupported('indexedStart');
     const refusal = lacksSetup(topic) ? yield* checkJobTopic(context, topic) : null;
     if (refusal !== null) return refusal;
     const startRefusal =

@@ -5,12 +5,11 @@ import { redefine } from '../../../src/core/delivery/definition.ts';
 import { findApp, takenByApp } from '../../../src/model/app.ts';
 import { unreachable } from '../../../src/model/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../../src/model/features.ts';
-import { needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
+import { unmarkFilter } from '../../../src/model/filter/filter.ts';
 import { hasOwnName } from '../../../src/model/holders.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
-import { keepSettingIn, limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
+import { limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
 import {
   declaredSettings,
@@ -22,14 +21,13 @@ import {
 } from '../../../src/model/named-queue.ts';
 import { stateRefusal } from '../../../src/model/ownership.ts';
 import { protectedQueue } from '../../../src/model/protection.ts';
-import { type QueueRef, wholeQueueSettingIn } from '../../../src/model/queue.ts';
+import type { QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { DefineQueueRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
 import { runTask, type Task } from '../../messaging/task.ts';
 import { limitGroup } from '../group-limits.ts';
 import {
   allowanceOf,
-  catalogStep,
   type Done,
   gatherWhole,
   NO_HOLDS,
@@ -78,11 +76,9 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
               .map(({ key }) => definitionOf(documents, key))
               .filter(({ kind }) => kind !== 'unused' || request.unused)
           : [definitionOf(documents, request.name)];
-      const owned = request.name !== undefined &&
-        supports(context.metadata.cluster, 'ownedJobs') && {
-          ownedJobs: { delayMsMax: context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX },
-          ...(supports(context.metadata.cluster, 'jobQuestions') && { jobQuestions: true }),
-        };
+      const delayMsMax = context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX;
+      // The 0.6.0 client takes the presence of both fields for capability flags.
+      const owned = request.name !== undefined && { ownedJobs: { delayMsMax }, jobQuestions: true };
       const now = Math.floor(context.now());
       done({ call: request.call, definitions: definitions.map(withoutUser), now, ...owned }, NO_HOLDS);
       break;
@@ -122,7 +118,6 @@ function* prepare(
   if (!next.ok) return next;
   const refusal =
     (yield* checkAddedTopics(context, change, next.value, topics)) ??
-    (yield* markProtection(context, change)) ??
     (yield* startAddedPartitions(context, change, topics));
   if (refusal !== null) return { ok: false, fault: refusal };
   const isChecked = security.enabled && current.kind !== 'unused' && next.value.settings.deadLetterTopic;
@@ -145,15 +140,6 @@ function* startAddedPartitions(
   return null;
 }
 
-/** The first protected queue keeps the nodes of earlier releases out of the cluster. */
-function* markProtection(context: RequestContext, change: DefineQueueRequest): Task<Fault | null> {
-  if (!change.settings?.protected || change.validateOnly || isInUse(context.metadata.documents, FEATURES.protection))
-    return null;
-  const writes = [markerOf('protection')];
-  const marked = yield* catalogStep(context, { type: 'writeDocuments', namespace: FORMATS_DOCUMENTS, writes });
-  return marked.ok ? null : marked.fault;
-}
-
 function define(
   context: RequestContext,
   request: DefineQueueRequest,
@@ -173,14 +159,6 @@ function define(
     const isNew = current.kind === 'unused' && kind !== 'unused';
     if (isNew && findApp(context.metadata.documents, name) !== undefined && context.user?.() !== name)
       return { ok: false, fault: takenByApp(name) };
-    if (needsUpgrade(request.settings?.filter, context.metadata.cluster.featureLevel))
-      return { ok: false, fault: notSupported('valueFilters') };
-    if (wholeQueueSettingIn(settings) && !supports(context.metadata.cluster, 'queueLimits'))
-      return { ok: false, fault: notSupported('queueLimits') };
-    if (keepSettingIn(settings) && !supports(context.metadata.cluster, 'ownedJobs'))
-      return { ok: false, fault: notSupported('ownedJobs') };
-    if ('protected' in settings && !supports(context.metadata.cluster, 'protection'))
-      return { ok: false, fault: notSupported('protection') };
     const taken = takenOutcomeName(context.metadata.documents, next.value);
     if (taken !== undefined)
       return failed('INVALID_SETTING', `a queue named ${taken} cannot exist while that topic's jobs have a keep limit`);
@@ -230,8 +208,7 @@ function define(
       partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
     );
     const from = (request.from ?? 'begin') === 'begin' ? WHOLE_BACKLOG : request.from;
-    const backlog = typeof from === 'object' &&
-      supports(context.metadata.cluster, 'indexedStart') && { since: from.timestamp };
+    const backlog = typeof from === 'object' && { since: from.timestamp };
     const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));
     if (definition.kind === 'indexed')
       declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));

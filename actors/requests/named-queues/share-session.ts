@@ -1,7 +1,6 @@
 /** Routes a step of a share session to the actor that keeps it. */
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import type { SessionOutcome, SessionStep } from '../../../src/model/share-group.ts';
@@ -16,7 +15,7 @@ import {
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from '../request-context.ts';
 import { askQueue } from './parts.ts';
 
-/** No session has this epoch, so an earlier release, which ignores `verifies`, changes nothing either. */
+/** No session has this epoch. */
 const NO_EPOCH = -2;
 
 export function shareSession(context: RequestContext, { call, ...step }: Request, done: Done): void {
@@ -54,9 +53,8 @@ function askSessions(
   const { metadata, redirects, node } = context;
   const key = coordinatorOf(step.group);
   // If the nodes share an address, a member's connections reach any of them, so the group's coordinator stands in.
-  const isCentral = !redirects && supports(metadata.cluster, 'centralShareSessions');
   context.actor.ask<ShareSessionRequest, ShareSessionResponse>(
-    isCentral ? leaderAddress(metadata, key, shareSessionsAddress) : shareSessionsAddress(node, key),
+    redirects ? shareSessionsAddress(node, key) : leaderAddress(metadata, key, shareSessionsAddress),
     { type: 'shareSession', step, allowance: context.allowance?.() },
     (response) => then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response.outcome)),
     context.monotonic() + RESPONSE_MS_MAX,

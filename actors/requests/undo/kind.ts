@@ -4,7 +4,7 @@ import type { UndoStep } from '../../../src/core/catalog/undo.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
-import { type UndoEntry, undoEntries, undoKeepMs } from '../../../src/model/undo.ts';
+import { type UndoEntry, undoEntries } from '../../../src/model/undo.ts';
 import type { Task } from '../../messaging/task.ts';
 import { catalogStep, type RequestContext } from '../request-context.ts';
 
@@ -15,8 +15,8 @@ export interface UndoKind<Entry extends UndoEntry> {
   apply(context: RequestContext, entry: Entry, validateOnly: boolean): Task<Result<Impact>>;
 }
 
-export const keepMsOf = ({ metadata, settings }: Pick<RequestContext, 'metadata' | 'settings'>): number =>
-  undoKeepMs(metadata, settings?.undoKeepMs());
+export const keepMsOf = ({ settings }: Pick<RequestContext, 'metadata' | 'settings'>): number =>
+  settings?.undoKeepMs() ?? 0;
 
 /** Stores, replaces or gives up entries. Every shard knows the change when this returns. */
 export const changeEntries = (context: RequestContext, step: UndoStep): Task<Result<unknown>> =>

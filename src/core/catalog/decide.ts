@@ -5,14 +5,13 @@ import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
 import { unreachable } from '../../model/assert.ts';
 import { checkErasure } from '../../model/erasure.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../model/features.ts';
 import { id, type PartitionId, type Timestamp } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../../model/limits.ts';
 import { nextVersion, type TopicEnds } from '../../model/mapping-starts.ts';
 import { REMOTE_LOGS_MAX } from '../../model/metadata/documents.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
 import { deadLetterTopicOf, definitionOf } from '../../model/named-queue.ts';
-import { isOrdered, needsMerging } from '../../model/ordered-topics.ts';
+import { isOrdered } from '../../model/ordered-topics.ts';
 import { QUOTAS_MAX, type Quota, type QuotaChange } from '../../model/quota.ts';
 import { quoteShort } from '../../model/text.ts';
 import {
@@ -37,7 +36,6 @@ import {
   picked,
   withDiscardMark,
 } from '../../model/topic-defaults.ts';
-import { undoKeepMs } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import { giveUpDerived, isKeepable, type Keeping, keepTopic, markDerived } from './kept-topics.ts';
 import { checkGrowth } from './owned-topics.ts';
@@ -50,7 +48,7 @@ export interface TopicDefaults {
   readonly settings: TopicSettings;
   readonly hasRemoteStore?: boolean;
   /** The setting `undo.keepMs`. */
-  readonly undoKeepMs?: number | 'auto';
+  readonly undoKeepMs?: number;
   /** The topics of the queue protocols. They get one partition and these settings, whichever client creates them. */
   readonly presets?: ReadonlyMap<string, Partial<TopicSettings>>;
 }
@@ -224,21 +222,8 @@ function store(
   changed: Topic,
   allowance: Allowance | undefined,
 ): Result<CatalogDecision> {
-  const mergedBefore = before !== undefined && needsMerging(before) ? before.partitions.length : 0;
-  if (
-    needsMerging(changed) &&
-    changed.partitions.length > mergedBefore &&
-    !supports(catalog.shared.cluster, 'wideTopics')
-  )
-    return { ok: false, fault: notSupported('wideTopics', 'INVALID_SETTING') };
   const unsuitable = checkErasure((name) => catalog.topic(name), changed);
   if (unsuitable !== null) return { ok: false, fault: unsuitable };
-  const { cluster, documents } = catalog.shared;
-  const isFirstErased = changed.settings.eraseWithinMs !== undefined && !isInUse(documents, FEATURES.erasure);
-  if (isFirstErased && !supports(cluster, 'erasure'))
-    return { ok: false, fault: notSupported('erasure', 'INVALID_SETTING') };
-  const marker = isFirstErased ? documents.decide(FORMATS_DOCUMENTS, [markerOf('erasure')]) : undefined;
-  if (marker?.ok === false) return marker;
   const { topics, partitions, remoteLogs } = catalog.usage;
   const count = changed.partitions.length;
   const had = before?.partitions.length ?? 0;
@@ -258,7 +243,7 @@ function store(
     remoteLogs.check(charged, logs - counted * hadLogs, { name: 'remoteLogs', size: REMOTE_LOGS_MAX });
   if (exceeded !== null) return { ok: false, fault: exceeded };
   const erased = topic.settings.eraseWithinMs === undefined ? [] : giveUpDerived(catalog, topic.name);
-  return ok({ records: [...(marker ? [marker.value] : []), ...erased, { type: 'topic', topic }], topic });
+  return ok({ records: [...erased, { type: 'topic', topic }], topic });
 }
 
 function checkRemote({ hasRemoteStore }: TopicDefaults, after: TopicSettings, before?: TopicSettings): Fault | null {
@@ -360,7 +345,7 @@ function mergeConfigText(
 function remove(catalog: Catalog, { name, keep }: Remove, defaults: TopicDefaults): Result<CatalogDecision> {
   const topic = catalog.topic(name);
   if (topic === undefined) return failed('UNKNOWN_TOPIC', `topic ${quoteShort(name)} does not exist`);
-  const isKept = undoKeepMs(catalog.shared, defaults.undoKeepMs) > 0 && isKeepable((one) => catalog.topic(one), topic);
+  const isKept = (defaults.undoKeepMs ?? 0) > 0 && isKeepable((one) => catalog.topic(one), topic);
   if (keep === undefined || !isKept)
     return ok({ records: [{ type: 'topicGone', id: topic.id }, ...markDerived(catalog, topic)], topic });
   const records = keepTopic(catalog, topic, keep);

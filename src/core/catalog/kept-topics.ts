@@ -2,7 +2,6 @@
 
 import { derivedNamesOf, eraseWithinMsOf } from '../../model/erasure.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { supports } from '../../model/features.ts';
 import { nextVersion } from '../../model/mapping-starts.ts';
 import { isRestoreLink } from '../../model/mirror/link.ts';
 import { isInternal, type Topic } from '../../model/topic.ts';
@@ -53,7 +52,7 @@ export function giveUpDerived(catalog: Catalog, name: string): CatalogRecord[] {
 
 /** When a topic with `eraseWithinMs` is deleted, the topics that it has covered remember that. */
 export function markDerived(catalog: Catalog, { name, settings }: Topic): CatalogRecord[] {
-  if (settings.eraseWithinMs === undefined || !supports(catalog.shared.cluster, 'undo')) return [];
+  if (settings.eraseWithinMs === undefined) return [];
   return derivedNamesOf(name)
     .flatMap((derived) => catalog.topic(derived) ?? [])
     .map((topic) => ({ type: 'topic', topic: nextVersion(topic, { ...topic, wasErased: true }) }));

@@ -19,7 +19,7 @@ import {
   type TopicSettings,
 } from '../../model/topic.ts';
 import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
-import { type RetentionUndo, undoKeepMs } from '../../model/undo.ts';
+import type { RetentionUndo } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 import { isOfActors } from './owned-topics.ts';
@@ -126,7 +126,7 @@ function followShortening(
   if (before.mirror?.state !== 'copying') return failed('INVALID_REQUEST', `topic ${before.name} is no longer a copy`);
   const { shortened = [], hiddenBefore } = before;
   if (step.action === 'keep') {
-    const keeps = undoKeepMs(catalog.shared, defaults.undoKeepMs) > 0;
+    const keeps = (defaults.undoKeepMs ?? 0) > 0;
     const entry = keeps ? decideUndoStep(catalog, { action: 'keep', entry: step.entry }) : ok([]);
     const others = shortened.filter(({ undo }) => undo !== step.shortening.undo);
     const topic = nextVersion(before, withShortenings(before, [...others, step.shortening], hiddenBefore));

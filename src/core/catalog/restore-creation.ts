@@ -2,7 +2,6 @@
 
 import type { RestoredTopic } from '../../model/backup.ts';
 import { ok, type Result } from '../../model/faults.ts';
-import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf } from '../../model/features.ts';
 import { restoreLink } from '../../model/mirror/link.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
 import { effectiveDefaults, namesOf, picked, withoutInheritedDiscarding } from '../../model/topic-defaults.ts';
@@ -33,13 +32,11 @@ export const withOwnSettings = (topic: Topic, settings: Partial<TopicSettings>):
   own: [...new Set([...(topic.own ?? []), ...namesOf(settings)])],
 });
 
-/** @param feature the stored feature whose marker must precede the topic's record. */
 export function createRestored(
   catalog: Catalog,
   model: Model,
   { backup, defaults, now, configText }: Creation,
-  feature: 'mirrors' | 'undo' = 'mirrors',
-): Result<{ readonly markers: readonly CatalogRecord[]; readonly topic: Topic }> {
+): Result<Topic> {
   const { name, partitions, own, grownAt } = model;
   const all = withoutInheritedDiscarding(model);
   const inherited = effectiveDefaults(defaults.settings, catalog.defaults);
@@ -50,9 +47,5 @@ export function createRestored(
   const change = { name, partitions: partitions.length, settings, configText };
   const created = decideChange(catalog, { type: 'create', onDemand: false, isOwn: true, ...change }, defaults, now);
   if (!created.ok) return created;
-  const { documents } = catalog.shared;
-  const marker = documents.decide(FORMATS_DOCUMENTS, [markerOf(feature)]);
-  if (!marker.ok) return marker;
-  const topic = { ...created.value.topic, mirror: restoreLink(backup), ...(grownAt && { grownAt }) };
-  return ok({ markers: isInUse(documents, FEATURES[feature]) ? [] : [marker.value], topic });
+  return ok({ ...created.value.topic, mirror: restoreLink(backup), ...(grownAt && { grownAt }) });
 }

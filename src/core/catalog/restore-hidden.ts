@@ -4,7 +4,6 @@
  */
 
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { notSupported, supports } from '../../model/features.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { nextVersion } from '../../model/mapping-starts.ts';
 import { isRestoreLink, isStateTopic, restoreLink, type TopicOrigin } from '../../model/mirror/link.ts';
@@ -45,8 +44,6 @@ export function beginHiddenTopic(
   creation: Creation,
   notes: string[],
 ): Result<Decision> {
-  if (!supports(catalog.shared.cluster, 'consumerRestores'))
-    return { ok: false, fault: notSupported('consumerRestores') };
   const { name, partitions, settings, mappedBy } = source;
   const areOffsets = (value: unknown): value is number[] =>
     Array.isArray(value) && value.length === partitions.length && value.every(isCount);
@@ -69,16 +66,16 @@ export function beginHiddenTopic(
     namesOf(settings).filter((key) => !MAPPING.some((one) => one === key)),
   );
   const filled = { ...unmapped, retentionMs: -1, retentionBytes: -1, ...(archive && { archive: false }) };
-  const created = createRestored(catalog, { ...source, name: hiddenName, settings: filled }, creation, 'undo');
+  const created = createRestored(catalog, { ...source, name: hiddenName, settings: filled }, creation);
   if (!created.ok) return created;
   // Reports on jobs name a partition by its first id, and routes start after the copied records.
   const origin: TopicOrigin = {
     ...{ topic: source.id, partitions, firstIds: firstIdsOf(source), followed: [], copiedTo: routedTo },
     createdAt: source.origin?.createdAt ?? source.createdAt,
   };
-  const own = (created.value.topic.own ?? []).filter((key) => !(key in withheld) || source.own?.includes(key));
-  const topic = { ...created.value.topic, own, mirror: link, origin, ...(mappedBy && { mappedBy }) };
-  const records = [...created.value.markers, ...abandoned(catalog, creation.backup, creation.now)];
+  const own = (created.value.own ?? []).filter((key) => !(key in withheld) || source.own?.includes(key));
+  const topic = { ...created.value, own, mirror: link, origin, ...(mappedBy && { mappedBy }) };
+  const records = abandoned(catalog, creation.backup, creation.now);
   return ok({ records: [...records, { type: 'topic', topic }], notes, into: logsOf(topic) });
 }
 
@@ -93,10 +90,10 @@ export function decideHiddenStep(
   const before = catalog.topic(name);
   if (before !== undefined) return ok({ records: [], notes: [], into: logsOf(before) });
   const model = { name, partitions: COPIED_LOGS, settings: COPIED_LOGS_SETTINGS, own: namesOf(COPIED_LOGS_SETTINGS) };
-  const created = createRestored(catalog, model, { backup: step.id, defaults, now, configText: {} }, 'undo');
+  const created = createRestored(catalog, model, { backup: step.id, defaults, now, configText: {} });
   if (!created.ok) return created;
-  const { markers, topic } = created.value;
-  const records = [...markers, ...abandoned(catalog, step.id, now), { type: 'topic', topic } as const];
+  const topic = created.value;
+  const records = [...abandoned(catalog, step.id, now), { type: 'topic', topic } as const];
   return ok({ records, notes: [], into: logsOf(topic) });
 }
 

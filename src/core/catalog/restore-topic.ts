@@ -96,8 +96,8 @@ export function decideTopicRestore(
   if (before !== undefined) return failed('INVALID_REQUEST', existsText(name));
   const created = createRestored(catalog, { ...source, settings }, newTopic);
   if (!created.ok) return created;
-  const { markers, topic } = created.value;
-  return ok({ records: [...markers, { type: 'topic', topic }], notes, into: logsOf(topic) });
+  const topic = created.value;
+  return ok({ records: [{ type: 'topic', topic }], notes, into: logsOf(topic) });
 }
 
 /** A component recognizes its state by the mark of the topic that it belongs to. */

@@ -4,7 +4,7 @@ import type { TopicId } from '../../model/ids.ts';
 import { afterChange, RETENTION_SETTINGS, type Starts } from '../../model/shortened-retention.ts';
 import type { Topic } from '../../model/topic.ts';
 import { applyDefaults, effectiveDefaults } from '../../model/topic-defaults.ts';
-import { type RetentionUndo, undoEntry, undoKeepMs } from '../../model/undo.ts';
+import { type RetentionUndo, undoEntry } from '../../model/undo.ts';
 import type { Catalog } from './catalog.ts';
 import type { TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
@@ -31,8 +31,7 @@ export function withRetention(
   if (facts === undefined || (record?.type !== 'topic' && record?.type !== 'defaults')) return records;
   const { documents } = catalog.shared;
   const { entry, starts } = facts;
-  const isWanted =
-    entry !== undefined && undoKeepMs(catalog.shared, defaults.undoKeepMs) > 0 && !undoEntry(documents, entry.id);
+  const isWanted = entry !== undefined && (defaults.undoKeepMs ?? 0) > 0 && !undoEntry(documents, entry.id);
   const keep = (whole: RetentionUndo): Records => {
     const stored = keepForUndo(catalog, whole);
     return stored.ok ? stored.value : [];

@@ -1,6 +1,5 @@
 /** Decides the catalog records that store and give up the entries of what can be undone. */
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { FEATURES, FORMATS_DOCUMENTS, isInUse, markerOf, notSupported, supports } from '../../model/features.ts';
 import { MIB } from '../../model/limits.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import {
@@ -80,15 +79,12 @@ export function keepForUndo(
   entry: UndoEntry,
   alsoGivenUp: readonly string[] = [],
 ): Result<CatalogRecord[]> {
-  const { cluster, documents } = catalog.shared;
-  if (!supports(cluster, 'undo')) return { ok: false, fault: notSupported('undo') };
+  const { documents } = catalog.shared;
   const json = JSON.stringify(entry);
   const ids = [...new Set([...alsoGivenUp, ...beyondBounds(catalog, entry.id, json.length)])];
   const stored = documents.decide(UNDO_DOCUMENTS, [...ids.map(deletionOf), { key: entry.id, json }]);
   if (!stored.ok) return stored;
-  const marker = isInUse(documents, FEATURES.undo) ? null : documents.decide(FORMATS_DOCUMENTS, [markerOf('undo')]);
-  if (marker?.ok === false) return marker;
-  return ok([...(marker ? [marker.value] : []), stored.value, ...releasesOf(catalog, ids)]);
+  return ok([stored.value, ...releasesOf(catalog, ids)]);
 }
 
 /** The records that delete entries, and release what the catalog keeps for them. */

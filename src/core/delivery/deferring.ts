@@ -100,7 +100,9 @@ export function deferWaiting(queue: Queue, passed: ReadonlySet<Slot> | null, env
       if (moves.push([slot, shelf]) >= 3 * SLOTS_PER_TURN) break;
     }
   }
-  if (moves.length > 0 && environment.mayExtend(queue) && environment.mayShelve(queue)) move(queue, moves, environment);
+  if (moves.length === 0) return;
+  queue.extend();
+  if (environment.mayShelve(queue)) move(queue, moves, environment);
 }
 
 function move(queue: Queue, moves: readonly (readonly [Slot, string])[], environment: QueueEnvironment): void {

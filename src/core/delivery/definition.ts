@@ -5,7 +5,7 @@ import { jobQueueNameProblem } from '../../model/job.ts';
 import { keepSettingIn } from '../../model/kept-jobs.ts';
 import { deadLetterTopicOf, nativeSettings, needsIndex, type QueueDefinition } from '../../model/named-queue.ts';
 import { protectedQueue } from '../../model/protection.ts';
-import { QUEUE_DEFAULTS, type QueueSettings, WHOLE_QUEUE_NAMES, wholeQueueSettingIn } from '../../model/queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings, wholeQueueSettingIn } from '../../model/queue.ts';
 import { queueLosses } from '../../model/queue-losses.ts';
 import { mergeQueueSettings } from '../../model/queue-settings.ts';
 
@@ -22,10 +22,6 @@ export function redefine(current: QueueDefinition, change: DefinitionChange): Re
   const isNew = current.kind === 'unused' && change.create !== undefined;
   const initial = isNew ? initialOf(name, change) : {};
   const settings = without({ ...initial.settings, ...current.settings, ...change.settings }, change.unset);
-  // A node of 0.2.0 would pass these on to a coordinator that refuses them.
-  for (const limit of WHOLE_QUEUE_NAMES)
-    if (settings[limit] === QUEUE_DEFAULTS[limit] && !(limit in current.settings)) delete settings[limit];
-  if (settings.protected === false && !('protected' in current.settings)) delete settings.protected;
   const share = without({ ...initial.share, ...current.share, ...change.share }, change.unset);
   const kind = isNew ? (needsIndex(settings) ? 'indexed' : 'partition') : current.kind;
   if (current.kind !== 'unused' && settings.jobs && !current.settings.jobs)

@@ -27,13 +27,13 @@ export type QueueRecord =
       readonly start?: readonly [PartitionId, number] | undefined;
       /** Where the partition queue started. In a snapshot, `start` is where it has got to. */
       readonly began?: number | undefined;
-      /** See `Queue`. Earlier releases ignore it. */
+      /** See `Queue`. */
       readonly partitionsAtStart?: number;
       readonly runAs?: Principal;
       /** Creates a kept queue, which does not take the name in `ref`. */
       readonly kept?: Kept;
     }
-  /** With `remains`, a second record ends the queue. Earlier releases end it at once, and ignore its `window` records. */
+  /** With `remains`, a second record ends the queue. */
   /** `isOrphaned`: the queue is a part that goes with its topic. */
   | { readonly type: 'deleted'; readonly id: number; readonly remains?: Remains; readonly isOrphaned?: true }
   | ({ readonly type: 'window'; readonly id: number } & WindowChange)
@@ -44,7 +44,6 @@ export type QueueRecord =
       readonly id: number;
       readonly values: readonly [number[], number, boolean];
       readonly recentDeliveries?: RateSlices;
-      /** Earlier releases ignore it. */
       readonly idleSince?: number;
     }
   /** The queue is extended. Only a snapshot has `asideEnd`, the stored name of the window's `deferredEnd`. */
@@ -243,7 +242,7 @@ export class QueueState {
     const fixed = idleBytesOf(queue) + (queue.duplicates?.memoryBytes ?? 0);
     const total = exists ? fixed + window.memoryBytes + window.indexBytes : 0;
     // What is kept for undo must never cause a refusal, and index memory does not.
-    const indexBytes = queue.kept ? total : exists && this.#environment.spills ? window.indexBytes : 0;
+    const indexBytes = queue.kept ? total : exists ? window.indexBytes : 0;
     const bytes = total - indexBytes;
     this.#chargeIndex(indexBytes - queue.indexBytes);
     queue.indexBytes = indexBytes;

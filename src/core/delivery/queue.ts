@@ -45,8 +45,6 @@ export interface QueueEnvironment {
   recordForExpiry(queue: Queue, entry: IndexEntry): Enqueued | null | undefined;
   /** The size of a pending step back of the clock, by which expiry dates are reached later. */
   readonly dateLagMs: number;
-  /** All nodes can read spilled indexes. Until then, indexes take queue memory. */
-  readonly spills: boolean;
   /** Spilling fails, as it does on a full disk. */
   readonly isSpillFailing: boolean;
   /** A queue's share of the dead letters that all windows together may hold. */
@@ -63,8 +61,6 @@ export interface QueueEnvironment {
   isFullFor(queue: Queue): boolean;
   /** After false, it wakes the queue. */
   mayShelve(queue: Queue): boolean;
-  /** Extends the queue if it can. After false, it wakes the queue unless a node runs an earlier release. */
-  mayExtend(queue: Queue): boolean;
   /** A lease has ended while its handler ran. Call before the message changes its state. */
   stalled(queue: Queue, slot: Slot): void;
   /** Applies and logs a change. Not allowed during routing. */
@@ -234,7 +230,7 @@ export class Queue {
   kept: Kept | undefined;
   /** It is a partition queue whose topic is deleted, but kept for undo. No client sees it, and it is not served. */
   isDormant = false;
-  /** Its entries may have hashes and pasts, which need format 8. */
+  /** Its entries may have hashes and pasts. The state log records when that begins. */
   isExtended = false;
   /** No scheduler has jobs that the queue has accepted. */
   isSoleOwner = false;
@@ -327,7 +323,7 @@ export class Queue {
   }
 
   get isCrowding(): boolean {
-    return !this.#environment.spills && this.#environment.isCrowding(this);
+    return false;
   }
 
   /** The most messages that the window may hold now. */
@@ -747,12 +743,20 @@ export class Queue {
     this.wake();
   }
 
+  /** Call before an entry gets a hash or a past. */
+  extend(): void {
+    if (this.isExtended) return;
+    this.isExtended = true;
+    this.duplicates?.markUnlogged();
+    this.noteExtension();
+  }
+
   /** Takes the messages of a lane up to this position into the window. */
   hold(position: number): void {
     this.window.reach(position);
   }
 
-  /** Whether {@link takeOut} would store a hole or a splice, which need format 7. */
+  /** Whether {@link takeOut} would store a hole or a splice. */
   isFar(position: number, index: QueueIndex | undefined): boolean {
     const { backlog } = this.window;
     if (this.window.get(position) !== undefined) return false;
@@ -842,8 +846,7 @@ export class Queue {
     if (!this.isOverdue) return true;
     this.trimHead({ left: STEPS_BEFORE_PURGE });
     this.wake();
-    const { spills, isSpillFailing } = this.#environment;
-    return !this.isOverdue || (spills ? isSpillFailing : this.refused > 0);
+    return !this.isOverdue || this.#environment.isSpillFailing;
   }
 
   /** Whether {@link trimHead} has further dead letters to make. */
@@ -1059,8 +1062,7 @@ export class Queue {
         }
       }
       if (steps.left > 0 && this.#discardHead(oldest, 'overflow')) continue;
-      // Until there are shelves, refused dead letters suspend the limit. Otherwise they would stop the consumers.
-      return !this.#environment.spills && steps.left > 0 && this.window.counts.dead === 0;
+      return false;
     }
     return true;
   }

@@ -83,7 +83,7 @@ export type GroupRecord = { readonly group: string } & (
       readonly offsets: readonly CommittedEntry[];
       /**
        * The pending offsets of these partitions that no longer take effect. A native commit never moves an offset
-       * backwards, so it overtakes only lower ones. Earlier releases ignore this.
+       * backwards, so it overtakes only lower ones.
        */
       readonly overtakes?: 'all' | 'lower';
       /** Present if the commit changes `Group.isKafka`. Earlier releases ignore it. */
@@ -148,7 +148,7 @@ export type GroupRecord = { readonly group: string } & (
 );
 /**
  * `leaderEpoch` is that of the last consumed record, or -1. `at` is the commit time in Unix ms. `exact` is the offset in
- * decimal if it is not a safe integer; earlier releases ignore it.
+ * decimal if it is not a safe integer.
  */
 export type CommittedEntry = readonly [
   topic: number,

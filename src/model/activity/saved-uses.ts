@@ -3,7 +3,6 @@
  * when it is new, once an hour while it lasts, and when it has ended.
  */
 import { appendTo } from '../collections.ts';
-import { supports } from '../features.ts';
 import { id, type TopicId } from '../ids.ts';
 import { KIB } from '../limits.ts';
 import type { Documents, DocumentWrite, MetadataDocument } from '../metadata/documents.ts';
@@ -70,15 +69,15 @@ function changeOf(activity: ShardActivity, documents: Documents, key: string, us
 }
 
 /**
- * Returns the next change to the documents, which is empty if they are current, or null while a node of an earlier release
- * counts nothing. Also makes the shard forget the uses of deleted topics, and those that have ended and are saved.
+ * Returns the next change to the documents, which is empty if they are current. Also makes the shard forget the uses of
+ * deleted topics, and those that have ended and are saved.
  */
 export function unsavedUses(
   activity: ShardActivity,
-  metadata: Pick<ShardMetadata, 'documents' | 'topic'> & { readonly cluster: { readonly featureLevel: number } },
+  metadata: Pick<ShardMetadata, 'documents' | 'topic'>,
   now: number,
-): DocumentWrite[] | null {
-  const { documents, cluster, topic } = metadata;
+): DocumentWrite[] {
+  const { documents, topic } = metadata;
   const byTopic = new Map<TopicId, Use[]>();
   for (const use of activity.uses) {
     if (topic(use.topic) === undefined) activity.forget(use);
@@ -86,7 +85,6 @@ export function unsavedUses(
       appendTo(byTopic, use.topic, use);
     }
   }
-  if (!supports(cluster, 'lastUses')) return null;
   // Deletions go alone, so that a full store cannot refuse them.
   const orphans = documents.list(USE_DOCUMENTS).filter(({ key }) => key !== SINCE && !topic(id<TopicId>(Number(key))));
   if (orphans.length > 0) return orphans.slice(0, DELETIONS_MAX).map(({ key }) => ({ key, json: null }));

@@ -63,7 +63,7 @@ export function readsValue(expression: string | undefined): expression is string
 export const needsUpgrade = (expression: string | undefined, featureLevel: number): boolean =>
   !supports({ featureLevel }, 'valueFilters') && readsValue(expression);
 
-/** A client ends a filter with fields in this, which makes a node of an earlier release refuse it. */
+/** The 0.6.0 client ends a filter with fields in this. */
 const FIELDS_MARK = '\n;';
 
 export const markFilter = (expression: string): string =>

@@ -63,7 +63,7 @@ export interface DocumentWrite {
 
 /**
  * Part of a change, this makes each node compact its metadata log, which erases the earlier versions of all
- * documents. It deletes a document that never exists, so it has no effect on a node of an earlier release.
+ * documents. It deletes a document that never exists.
  */
 export const ERASE_HISTORY: DocumentWrite = { key: 'erase-history', json: null };
 

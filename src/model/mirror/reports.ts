@@ -108,7 +108,7 @@ export interface MirrorStatus extends MirrorSummary {
   readonly impact?: Impact;
 }
 
-/** When the source had no more than was promoted, in Unix ms. A node of an earlier release reports neither. */
+/** When the source had no more than was promoted, in Unix ms. A promotion that an earlier release has stored has neither. */
 export interface PromotedTimes {
   readonly recordsAt?: number | null;
   readonly offsetsAt?: number | null;
@@ -140,7 +140,7 @@ export interface VerifiedTopic {
   readonly differences: readonly { readonly partition: number; readonly offset: number; readonly message: string }[];
 }
 
-/** What a mirror has beside the records. A node of 0.2.0 reports none of it. */
+/** What a mirror has beside the records. */
 export interface CopiedState {
   /** When the source had this state, in Unix ms. Null if none is copied. */
   readonly stateAt?: number | null;
@@ -192,7 +192,7 @@ export const missingOffsets = (topics: readonly PromotedTopic[]): string[] =>
     ),
   );
 
-/** The result of a dry run. A real run that concerns any topic has it too, except on a node of an earlier release. */
+/** The result of a dry run. A real run that concerns any topic has it too. */
 export interface MirrorPreview {
   readonly impact: Impact;
 }

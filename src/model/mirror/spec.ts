@@ -135,7 +135,7 @@ export const SPEC_NAMES = Object.keys(SPEC_RULES);
 const topicNames = listOf(1, MIRROR_TOPICS_MAX, ({ length }) => length <= NAME_CHARS_MAX, 'a pattern of topic names');
 
 interface DryRun {
-  /** Returns the impact, and changes nothing. A node of an earlier release refuses it as an unknown option. */
+  /** Returns the impact, and changes nothing. */
   readonly dryRun?: boolean;
 }
 

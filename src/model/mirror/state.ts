@@ -65,7 +65,7 @@ export type LogSpan = readonly [log: PartitionId, begin: number, end: number];
 export interface StateCut {
   /** Only the logs that have ever had a record. */
   readonly logs: readonly LogSpan[];
-  /** The markers of the stored features that the source uses. */
+  /** The source's format markers. Only a mirror of 0.6.0 reads them. */
   readonly markers: readonly string[];
   /** Changes whenever the definitions do. */
   readonly version: string;

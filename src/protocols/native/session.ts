@@ -9,7 +9,7 @@ import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
 import type { ProduceRequest, Reply } from '../../requests/request.ts';
 import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
-import { DELAYED_JOBS, type Hello, type HelloAnswer, PROGRESS_NOTICES, STOP_NOTICE } from './calls/hello.ts';
+import { type Hello, type HelloAnswer, PROGRESS_NOTICES, STOP_NOTICE } from './calls/hello.ts';
 import { produce } from './calls/produce.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
@@ -40,7 +40,6 @@ export class NativeSession implements ProtocolSession {
   readonly #about: About;
   /** Client id; undefined until the hello arrives. */
   #client: string | undefined;
-  #listsDelayedJobs = false;
   #takesProgressNotices = false;
   #access = OPEN_ACCESS;
   #refusal: Fault | null = null;
@@ -94,8 +93,6 @@ export class NativeSession implements ProtocolSession {
     if (this.#client === undefined)
       return this.#end(number, correlation, fault('HELLO_REQUIRED', 'the first frame must be a hello'));
     const { request } = decoded.value;
-    if (!this.#listsDelayedJobs && (request.call === 'countScheduled' || request.call === 'listScheduled'))
-      return [{ type: 'ask', frame: number, ask: correlation, request: { ...request, withJobs: true } }];
     return [{ type: 'ask', frame: number, ask: correlation, request }];
   }
 
@@ -135,7 +132,6 @@ export class NativeSession implements ProtocolSession {
     const features = this.#about.features.filter((feature) => hello.features.includes(feature));
     this.takesStopNotice = features.includes(STOP_NOTICE);
     this.#takesProgressNotices = features.includes(PROGRESS_NOTICES);
-    this.#listsDelayedJobs = features.includes(DELAYED_JOBS);
     return response(
       number,
       encodeHelloResponse(this.#codec, correlation, { ...this.#about, ...login, features, version: FRAME_VERSION }),

@@ -1,11 +1,7 @@
 /** The lists of the admin API show an app its own part, and nothing of another app. test/external/portal/team.test.ts covers its team. */
 import test from 'ava';
-import { mqttCall } from '../../../actors/requests/mqtt.ts';
-import type { RequestContext } from '../../../actors/requests/request-context.ts';
 import { cli } from '../../../src/cli/index.ts';
-import { fault } from '../../../src/model/faults.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
-import type { MqttRequest } from '../../../src/requests/mqtt.ts';
 import { DESCRIBED_MAX } from '../../../src/services/admin/lists.ts';
 import { Management } from '../../../src/services/rabbitmq/management.ts';
 import { appNode } from '../../support/apps/node.ts';
@@ -211,22 +207,4 @@ test.serial('more topics than a request may describe can be sorted by size', asy
   const [total, ...largest] = await listed(admin.http, '/topics?search=many&sort=-bytes&limit=3');
   t.deepEqual([total, largest], [names.length, ['many-999', 'many-2000', 'many-5']]);
   t.deepEqual(await listed(admin.http, '/topics?search=many&sort=-bytes&offset=2&limit=1'), [total, 'many-5']);
-});
-
-test('MQTT calls without the right on the cluster are refused while a node would ignore their limit', (t) => {
-  const context = {
-    principal: () => ({ user: 'shop', address: '' }),
-    security: { authorize: () => fault('ACCESS_DENIED', 'no right') },
-    metadata: { cluster: { featureLevel: 7 } },
-  } as unknown as RequestContext;
-  const requests: MqttRequest[] = [
-    { call: 'mqttSessions', state: 'all', search: '', after: '', limit: 1 },
-    { call: 'mqttSession', clientId: 'bank.a' },
-    { call: 'deleteMqttSession', clientId: 'bank.a' },
-    { call: 'mqttRetained', filter: '#', after: '', limit: 1 },
-    { call: 'deleteMqttRetained', filter: '#' },
-  ];
-  t.plan(requests.length);
-  for (const request of requests)
-    mqttCall(context, request, (reply) => t.regex(JSON.stringify(reply), /ACCESS_DENIED.*earlier release/));
 });

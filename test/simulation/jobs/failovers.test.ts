@@ -1,11 +1,13 @@
 /**
- * Steps of a job queue and its scheduler that arrive late or never. Random faults seldom get these orders. Delayed jobs go
- * to a scheduler while a node runs 0.3.0, for which these tests raise the level of the feature.
+ * Steps of a job queue and its scheduler that arrive late or never. Random faults seldom get these orders. Jobs wait
+ * in a scheduler only if an earlier release has stored them there.
  */
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
 import { Tenure } from '../../../actors/scheduler/tenure.ts';
-import { FEATURES } from '../../../src/model/features.ts';
+import { Queue } from '../../../src/core/delivery/queue.ts';
+import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { shortCrc32c } from '../../../src/model/crc.ts';
 import { id } from '../../../src/model/ids.ts';
 import { JOB, RESULT_PARTITIONS } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -17,8 +19,6 @@ import { Broker, textOf } from '../queues/broker.ts';
 import { contentOf, createJobQueue, queue } from './jobs.ts';
 
 const HOUR_MS = 3_600_000;
-const LEVEL = FEATURES.ownedJobs.level;
-Object.assign(FEATURES.ownedJobs, { level: Number.MAX_SAFE_INTEGER });
 
 /** Holds back the scheduler's next request of a kind. The result lets it arrive before the following request. */
 function holdBack(t: ExecutionContext, call: SchedulingRequest['call']): () => void {
@@ -62,7 +62,24 @@ function* setUp(cluster: SimulatedCluster) {
       if (cell.context !== null && cell.name.startsWith('queue-coordinator/'))
         cell.crashed(new Error('injected crash'), 'injected');
   }
-  return { cluster, broker, topic, addition, unfinished, cancelled, crashCoordinators };
+  /** Stores a delayed job as 0.3.0 did, and makes the queue load its state as after an upgrade. */
+  function* storeInScheduler(token: string, delayMs: number): Task {
+    const { key, value, headers } = contentOf({ id: token.charAt(0), token });
+    const builder = new BatchBuilder();
+    builder.add(0, key, value, headers);
+    const batch = builder.finish((bytes, seed = 0) => shortCrc32c(bytes, 0, bytes.length, seed) >>> 0);
+    yield* cluster.call(cluster.client('old'), {
+      call: 'schedule',
+      topic: topic.id,
+      partition: id(0),
+      batch,
+      times: [delayMs],
+      relative: true,
+    });
+    crashCoordinators();
+    yield* cluster.sleep(1_000);
+  }
+  return { cluster, broker, topic, storeInScheduler, addition, unfinished, cancelled, crashCoordinators };
 }
 
 type Fixture = ReturnType<typeof setUp> extends Task<infer Value> ? Value : never;
@@ -81,21 +98,6 @@ function simulated(title: string, steps: (t: ExecutionContext, fixture: Fixture)
 
 const cancellation = { call: 'changeMessage', queue, action: 'cancel', id: 'a' } as const;
 
-for (const cause of ['a crash', 'a timeout'])
-  simulated(`a delayed job that arrives after ${cause} does not join another with its id`, function* (t, fixture) {
-    const { cluster, broker, addition, unfinished } = fixture;
-    const release = holdBack(t, 'schedule');
-    t.is(yield* broker.attempt(addition(['a1'], HOUR_MS)), null);
-    if (cause === 'a crash') fixture.crashCoordinators();
-    else yield* cluster.sleep(10_000);
-    t.like(yield* broker.call(addition(['a2'], 0)), { added: [true] });
-    release();
-    t.deepEqual(yield* unfinished('a'), ['a2']);
-    yield* cluster.sleep(1_000);
-    yield* broker.call(cancellation);
-    t.deepEqual(yield* unfinished('a'), []);
-  });
-
 simulated('a repeated request does not bring back a job that was cancelled during its delay', function* (t, fixture) {
   const { broker, addition, unfinished } = fixture;
   yield* broker.call(addition(['a1', 'b1'], HOUR_MS));
@@ -104,10 +106,19 @@ simulated('a repeated request does not bring back a job that was cancelled durin
   t.deepEqual(yield* unfinished('a', 'b'), ['b1']);
 });
 
+simulated(
+  'a job in a scheduler keeps its id in use',
+  function* (t, { broker, addition, unfinished, storeInScheduler }) {
+    yield* storeInScheduler('a1', HOUR_MS);
+    t.like(yield* broker.call(addition(['a2'], 0)), { added: [false] });
+    t.deepEqual(yield* unfinished('a'), ['a1']);
+  },
+);
+
 for (const step of ['reschedule', 'cancelScheduled'] as const)
   simulated(`a lookup finishes a cancellation that was interrupted at ${step}`, function* (t, fixture) {
-    const { cluster, broker, addition, unfinished, cancelled } = fixture;
-    yield* broker.call(addition(['a1'], 20_000));
+    const { cluster, broker, unfinished, cancelled } = fixture;
+    yield* fixture.storeInScheduler('a1', 20_000);
     const release = holdBack(t, step);
     t.is(yield* broker.attempt(cancellation), null);
     fixture.crashCoordinators();
@@ -117,13 +128,13 @@ for (const step of ['reschedule', 'cancelScheduled'] as const)
   });
 
 simulated('a finished job is not delayed again while its scheduler waits for the append', function* (t, fixture) {
-  const { broker, topic, addition, unfinished } = fixture;
+  const { broker, topic, unfinished } = fixture;
   const { ask } = Tenure.prototype;
   t.teardown(() => Object.assign(Tenure.prototype, { ask }));
   Tenure.prototype.ask = function (log, make, then) {
     ask.call(this, log, make, topic.partitions.includes(log) ? () => {} : (then as never));
   };
-  yield* broker.call(addition(['a1'], 10));
+  yield* fixture.storeInScheduler('a1', 2_000);
   const { messages } = yield* broker.call({ call: 'acquire', queue, messagesMax: 1, bytesMax: MIB, waitMs: 2_000 });
   const acks = messages.map(({ position, leaseId }) => ({
     first: position,
@@ -165,9 +176,11 @@ simulated(
       yield* broker.send([{ ...contentOf({ id: name, token: name }), topic: topic.id, partition: id(0) }]);
       yield* cluster.sleep(2_000);
     }
+    const { extend } = Queue.prototype;
+    t.teardown(() => Object.assign(Queue.prototype, { extend }));
+    Queue.prototype.extend = () => {};
     yield* add('a');
-    t.teardown(() => Object.assign(FEATURES.ownedJobs, { level: Number.MAX_SAFE_INTEGER }));
-    Object.assign(FEATURES.ownedJobs, { level: LEVEL });
+    Object.assign(Queue.prototype, { extend });
     for (const name of ['b', 'c']) yield* add(name);
     fixture.crashCoordinators();
     const request = {

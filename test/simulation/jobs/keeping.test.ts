@@ -1,10 +1,9 @@
 /** A cluster keeps exactly the latest finished jobs while its nodes crash, without any lookup by a client. */
 import test from 'ava';
-import { FEATURES } from '../../../src/model/features.ts';
 import { id, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { resultsTopicOf } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { deadLetterTopicOf, declaredSettings } from '../../../src/model/named-queue.ts';
+import { deadLetterTopicOf } from '../../../src/model/named-queue.ts';
 import type { QueueSettings } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
@@ -83,25 +82,6 @@ for (const seed of [1, 2, 3])
     cluster.runUntil(cluster.spawn(steps()), AGE_MS, 'the steps');
     t.deepEqual(cluster.violations, []);
   });
-
-test.serial('beside an earlier release, a limit on finished jobs is refused, and its name is not stored', (t) => {
-  const { level } = FEATURES.ownedJobs;
-  t.teardown(() => Object.assign(FEATURES.ownedJobs, { level }));
-  Object.assign(FEATURES.ownedJobs, { level: Number.POSITIVE_INFINITY });
-  const cluster = new SimulatedCluster({ seed: 1 });
-  function* steps(): Task {
-    while (cluster.problems.length > 0) yield* cluster.sleep(200);
-    const client = cluster.client('admin');
-    const request = { call: 'defineQueue', ...queue, create: 'native' } as const;
-    const { definition } = yield* cluster.call(client, { ...request, settings: { jobs: true, keepFailedMax: -1 } });
-    t.false('keepFailedMax' in declaredSettings(definition));
-    const outcomes: unknown[] = [];
-    client.call({ ...request, settings: { keepFailedMax: 0 } }, 10_000, (outcome) => void outcomes.push(outcome));
-    while (outcomes.length === 0) yield* cluster.sleep(50);
-    t.like(outcomes[0], { reply: { fault: { code: 'UNSUPPORTED_VERSION' } } });
-  }
-  cluster.runUntil(cluster.spawn(steps()), 120_000, 'the steps');
-});
 
 test.serial('the record of kept results does not hold back the retention of their topic', (t) => {
   const cluster = new SimulatedCluster({ seed: 1, standalone: true });

@@ -97,7 +97,6 @@ for (const [title, response, usage] of [
     },
     { storedBytes: 15, complete: true },
   ],
-  ['of an earlier release has none', { type: 'refused', fault: { code: 'UNKNOWN_CALL' } }, { complete: true }],
   ['that fails leaves the sum incomplete', { type: 'refused', fault: { code: 'UNAVAILABLE' } }, { complete: false }],
 ] as const)
   test(`a queue coordinator ${title}`, (t) => void t.like(appWith(1, response).measure(), usage));

@@ -61,16 +61,6 @@ test('one coordinator can work on each shard of each node, up to 16', (t) => {
   t.deepEqual([1, 4, 8].map(clusterOf(2, 2, 2).parallelism), [3, 12, 16]);
 });
 
-test('an ordered topic keeps one partition until the last node is upgraded', (t) => {
-  const { create, widen, register } = clusterOf(2, 1, 2);
-  t.is(create(3), 'INVALID_SETTING');
-  t.is(create(3, 'mapped'), null);
-  t.is(create(1), null);
-  t.is(widen(3), 'INVALID_SETTING');
-  t.is(register(2, 2), null);
-  t.is(widen(3), null);
-});
-
 test('a widened topic has a partition on every shard, whatever was created in between', (t) => {
   for (const shards of [2, 3, 4, 7, 8]) {
     const { create, widen, partitions } = clusterOf();

@@ -3,7 +3,7 @@ import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
 import protobuf from 'protobufjs';
-import { compileFilter, markFilter, needsUpgrade, unmarkFilter } from '../../../src/model/filter/filter.ts';
+import { compileFilter, markFilter, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { textHeader } from '../../../src/model/properties.ts';
 import { Decimal, type Decoded, EVERYTHING, Unreadable } from '../../../src/model/values/cursor.ts';
@@ -125,15 +125,13 @@ test('an invalid or oversized field is rejected with its position', (t) => {
   for (const [expression, message] of cases) t.throws(() => matches(expression, '{}'), { message });
 });
 
-test('only a filter with fields is marked for earlier releases, and needs an upgraded cluster', (t) => {
+test('only a filter with fields is marked, and the mark changes nothing', (t) => {
   for (const expression of ['$.ok', '$.ok = TRUE -- comment']) {
     t.regex(markFilter(expression), /;$/);
     t.true(matches(markFilter(expression), '{"ok":true}'));
     t.is(unmarkFilter(markFilter(expression)), expression);
-    t.deepEqual([needsUpgrade(expression, 4), needsUpgrade(expression, 5)], [true, false]);
   }
   t.is(markFilter("price = '$.5'"), "price = '$.5'");
-  t.false(needsUpgrade("price = '$.5'", 4));
 });
 
 /** Bytes become base64, and integers that a double cannot hold become text. */

@@ -11,7 +11,6 @@ import {
 import { ShardActivity, type UserKind } from '../../../src/model/activity/shard-activity.ts';
 import { SINCE, USE_DOCUMENTS, USE_PROTOCOLS } from '../../../src/model/activity/use.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { Documents, type DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import { OTHER, type Sample, SampleSet } from '../../../src/model/metrics.ts';
@@ -27,7 +26,7 @@ function world(detailedMax = 1_000) {
   const deleted = new Set<unknown>();
   const documents = new Documents();
   const topic = (key: unknown) => (deleted.has(key) ? undefined : ({} as Topic));
-  const metadata = { documents, topic, cluster: { featureLevel: FEATURE_LEVEL } };
+  const metadata = { documents, topic };
   const newShard = () => new ShardActivity(detailedMax, (key) => !deleted.has(key));
   const shards = [newShard(), newShard()] as const;
   const warnings: string[] = [];
@@ -130,18 +129,6 @@ test('a deleted topic leaves nothing behind', async (t) => {
   deleted.add(ORDERS);
   await save();
   t.deepEqual([saved(), shard.uses.size], [[], 0]);
-});
-
-test('the record begins when the last node of an earlier release has gone', async (t) => {
-  const { shard, metadata, newSaver, saved, since } = world();
-  const [saver, upgradedAfter] = [newSaver(), Date.now()];
-  metadata.cluster.featureLevel = 6;
-  shard.produced('shop', 'kafka', ORDERS, 1, 1);
-  await saver.save();
-  t.deepEqual(saved(), []);
-  metadata.cluster.featureLevel = FEATURE_LEVEL;
-  await saver.finish();
-  t.true(saved().length === 1 && since() >= upgradedAfter);
 });
 
 test('a full store moves the start of the record, and deleting topics makes room', async (t) => {

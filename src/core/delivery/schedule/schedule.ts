@@ -31,7 +31,6 @@ export interface Receipt {
 
 interface StoredEntries {
   readonly entries: Uint8Array;
-  /** Earlier releases ignore them. */
   readonly hashes?: readonly number[];
 }
 
@@ -45,7 +44,7 @@ function entriesIn({ entries, hashes }: StoredEntries): DueEntry[] {
   return hashes === undefined ? unpacked : unpacked.map((entry, index) => ({ ...entry, hash: hashes[index] ?? 0 }));
 }
 
-/** A step of the clock does not move a date. Earlier releases ignore the field, and take every due time for a delay. */
+/** A step of the clock does not move a date. */
 interface DateMark {
   readonly isDate?: boolean;
 }
@@ -59,7 +58,7 @@ export type TargetChange =
   | { readonly type: 'moveFinished' | 'sequenceReset' | 'topicDeleted' }
   /** Only in snapshots. */
   | ({ readonly type: 'block' } & StoredEntries)
-  /** It may be repeated, so it also carries the recorded users, in fields that earlier releases ignore. */
+  /** It may be repeated, so it also carries the recorded users. */
   | {
       readonly type: 'target';
       readonly nextId: number;
@@ -79,7 +78,6 @@ export type ScheduleRecord =
   | SeenRecord
   | (TargetId & TargetChange)
   | ({ readonly type: 'receipt'; readonly token: string } & Receipt)
-  /** Earlier releases ignore the other fields, so a snapshot must follow a shift. */
   | {
       readonly type: 'payloadEnd';
       readonly offset: number;

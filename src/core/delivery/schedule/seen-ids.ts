@@ -8,7 +8,7 @@ export type SeenRow = readonly [messageId: string, until: number, partition: num
 
 export type SeenRecord =
   | { readonly type: 'idsSeen'; readonly topic: TopicId; readonly user?: string; readonly rows: readonly SeenRow[] }
-  /** Forgets ids whose window has ended. Earlier releases know no `countMax`, and forget them all. */
+  /** Forgets ids whose window has ended. */
   | { readonly type: 'idsExpired'; readonly now: number; readonly countMax?: number };
 
 interface Seen {

@@ -70,7 +70,7 @@ export const helloAnswer = struct<HelloAnswer>({
 
 /** A feature: a stopping node ends with SHUTTING_DOWN under correlation id 0, and has not started any unanswered request. */
 export const STOP_NOTICE = 'stopNotice';
-/** A feature: the client asks a job queue for its delayed jobs. Other clients get them among the scheduled messages. */
+/** Only a node of 0.6.0 reads this feature. Without it, that node lists a queue's delayed jobs among the scheduled messages. */
 export const DELAYED_JOBS = 'delayedJobs';
 /** A feature: while a request is arriving slowly, the node tells the client so, which cannot see its own upload advance. */
 export const PROGRESS_NOTICES = 'progressNotices';

@@ -19,7 +19,7 @@ const handle = struct<ScheduleHandle>(handleFields);
 const handles = list(handle, SCHEDULED_PER_REQUEST_MAX);
 
 /** Fields that only the broker's own requests and replies have. */
-type Internal = 'delayedAt' | 'delegation' | 'delayMsAllowed' | 'claim' | 'next' | 'answered';
+type Internal = 'delayedAt' | 'delegation' | 'delayMsAllowed' | 'next' | 'answered';
 
 /** The batch is copied, because it outlives its frame. */
 export function withBatch<T extends { readonly call: string; readonly batch: Uint8Array }>(
