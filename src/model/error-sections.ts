@@ -1,12 +1,7 @@
 /** The section of the manual that explains each error code of the node, the client and the admin API. */
 import { citedIn, type ManualSection } from './manual.ts';
 
-/**
- * Unrelated requests share these codes, and only the message says what was wrong. The best section for them is that of
- * the command, page or API through which the request was made.
- */
-export const GENERAL_CODES = ['INVALID_REQUEST', 'INVALID_OPTION', 'INVALID_SETTING', 'NOT_FOUND', 'WRONG_STATE'];
-
+/** Codes that unrelated requests share, such as INVALID_REQUEST, have no section. */
 export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>> = {
   // connections
   'docs/guides/troubleshooting.md#a-client-cannot-connect': ['DISCONNECTED'],

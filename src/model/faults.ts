@@ -9,7 +9,7 @@ interface FaultKind {
   readonly hint: string;
 }
 
-const kinds = {
+export const FAULT_KINDS = {
   // the request
   BAD_FRAME: { retryable: false, hint: 'Send frames that follow the protocol specification.' },
   FRAME_TOO_LARGE: { retryable: false, hint: 'Send smaller batches, or raise limits.frameBytes on the node.' },
@@ -175,7 +175,7 @@ const kinds = {
   INTERNAL: { retryable: true, hint: 'This is a bug in the broker; its log has the details.' },
 } as const satisfies Record<string, FaultKind>;
 
-export type FaultCode = keyof typeof kinds;
+export type FaultCode = keyof typeof FAULT_KINDS;
 
 export interface Fault {
   readonly code: FaultCode;
@@ -219,15 +219,13 @@ export type RecordFault = { readonly at: number } & (
   | { readonly why: 'time'; readonly timestamp: number; readonly least: number; readonly most: number }
 );
 
-export const faultCodes = Object.keys(kinds) as readonly FaultCode[];
-
 /** Validates a fault code received over the network. */
 export function isFaultCode(code: unknown): code is FaultCode {
-  return typeof code === 'string' && Object.hasOwn(kinds, code);
+  return typeof code === 'string' && Object.hasOwn(FAULT_KINDS, code);
 }
 
 export function fault(code: FaultCode, message: string): Fault {
-  const kind: FaultKind = kinds[code];
+  const kind: FaultKind = FAULT_KINDS[code];
   return { code, message, retryable: kind.retryable, hint: kind.hint };
 }
 

@@ -167,23 +167,6 @@ export type PartialFault = keyof typeof PARTIAL_FAULTS;
 export type SimulatedFault = OverlappingFault | keyof typeof DISK_DAMAGE;
 export const SIMULATED_FAULTS = Object.keys({ ...FAULTS, ...DISK_DAMAGE }) as readonly SimulatedFault[];
 
-/** The faults that need no second node, and leave the only copy of the data intact. */
-export const STANDALONE_FAULTS: readonly SimulatedFault[] = [
-  'process crash',
-  'power cut',
-  'shard crash',
-  'actor crash',
-  'hung disk',
-  'failing disk',
-  'full disk',
-  'all-disks-full',
-  'slow disk',
-  'write error',
-  'clean restart',
-  'clock-step',
-  'forced flushes',
-];
-
 export const isPartial = (kind: SimulatedFault): kind is PartialFault => kind in PARTIAL_FAULTS;
 const isDamage = (kind: SimulatedFault): kind is keyof typeof DISK_DAMAGE => kind in DISK_DAMAGE;
 

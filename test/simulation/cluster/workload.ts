@@ -15,12 +15,7 @@ import { HEAP_KINDS, HeapBudget, type HeapKind } from '../../../src/model/heap-a
 import type { Settings } from '../../../src/settings/settings.ts';
 import { CLOCK_FAULTS } from '../../../src/testing/simulation/clock-faults.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
-import {
-  chooseFaults,
-  injectFaults,
-  SIMULATED_FAULTS,
-  STANDALONE_FAULTS,
-} from '../../../src/testing/simulation/faults.ts';
+import { chooseFaults, injectFaults, SIMULATED_FAULTS } from '../../../src/testing/simulation/faults.ts';
 import type { UserShares } from '../../../src/testing/simulation/no-security.ts';
 import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../../src/testing/simulation/packs.ts';
@@ -28,6 +23,23 @@ import { seededShards } from '../../../src/testing/simulation/shards.ts';
 import type { SimulationResult } from '../simulation.ts';
 import { CLIENT_HOST, RECOVERY_MS_MAX, Run } from './run.ts';
 import { auditOfSkips } from './skipped-records.ts';
+
+/** The faults that need no second node, and leave the only copy of the data intact. */
+const STANDALONE_FAULTS: readonly SimulatedFault[] = [
+  'process crash',
+  'power cut',
+  'shard crash',
+  'actor crash',
+  'hung disk',
+  'failing disk',
+  'full disk',
+  'all-disks-full',
+  'slow disk',
+  'write error',
+  'clean restart',
+  'clock-step',
+  'forced flushes',
+];
 
 export interface ClusterWorkload {
   readonly name: string;

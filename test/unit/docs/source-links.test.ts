@@ -6,14 +6,20 @@ import type { Command } from 'commander';
 import { parse } from 'yaml';
 import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
 import { COMMAND_SECTIONS, fullName, sectionOfCommand } from '../../../src/cli/manual.ts';
-import { CODES_BY_SECTION, GENERAL_CODES } from '../../../src/model/error-sections.ts';
-import { faultCodes } from '../../../src/model/faults.ts';
+import { CODES_BY_SECTION } from '../../../src/model/error-sections.ts';
 import { citedIn, MANUAL_INDEX, webPathOf } from '../../../src/model/manual.ts';
 import { fileUrlOf } from '../../../src/model/manual-file.ts';
 import { PAGE_SECTIONS } from '../../../src/portal/help.ts';
 import { MEASURES, type Measure, sectionOfAlert } from '../../../src/services/admin/alerts/rules.ts';
 import { anchorsOf } from '../../support/docs/links.ts';
+import { faultCodes } from '../../support/fault-codes.ts';
 import { root, tree } from '../../support/source.ts';
+
+/**
+ * Unrelated requests share these codes, and only the message says what was wrong. The best section for them is that of
+ * the command, page or API through which the request was made.
+ */
+const GENERAL_CODES = ['INVALID_REQUEST', 'INVALID_OPTION', 'INVALID_SETTING', 'NOT_FOUND', 'WRONG_STATE'];
 
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const filesIn = (...folders: string[]): string[] => folders.flatMap(tree).filter((path) => !path.endsWith('/'));

@@ -2,12 +2,13 @@
 
 import fc from 'fast-check';
 import { SUBJECT_KINDS } from '../../../../src/model/dependents.ts';
-import { fault, faultCodes } from '../../../../src/model/faults.ts';
+import { fault } from '../../../../src/model/faults.ts';
 import { CONSUMER_KINDS } from '../../../../src/model/impact.ts';
 import { MIRROR_ACTIONS } from '../../../../src/model/mirror/spec.ts';
 import type { Hello, HelloAnswer } from '../../../../src/protocols/native/calls/hello.ts';
 import { ACTOR_ACTIONS } from '../../../../src/requests/plugins.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
+import { faultCodes } from '../../fault-codes.ts';
 import { accessReplies, accessRequests } from './access-values.ts';
 import { backupReplies, backupRequests } from './backup-values.ts';
 import { clusterReplies, clusterRequests } from './cluster-values.ts';

@@ -1,7 +1,7 @@
 /** Faults map to the Kafka error codes that clients expect. */
 import test from 'ava';
-import { faultCodes } from '../../../../src/model/faults.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../../../../src/protocols/kafka/faults.ts';
+import { faultCodes } from '../../../support/fault-codes.ts';
 
 /** Fetch errors that the Java consumer handles. It throws on any other. */
 const FETCHABLE = new Set<number>([

@@ -7,7 +7,6 @@ import { compressorFor } from '../../../../src/compression/compression.ts';
 import { CONTROL_FLAG, LOG_APPEND_TIME_FLAG, readAttributes } from '../../../../src/model/batch.ts';
 import type { BatchOptions } from '../../../../src/model/batch-builder.ts';
 import { writeInt16, writeInt64 } from '../../../../src/model/bytes.ts';
-import { faultCodes } from '../../../../src/model/faults.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
 import { UNALTERED } from '../../../../src/model/topic-defaults.ts';
@@ -15,6 +14,7 @@ import { topicConfigs } from '../../../../src/protocols/kafka/config/configs.ts'
 import { nodeConfigNames, showConfigs } from '../../../../src/protocols/kafka/config/default-configs.ts';
 import { coordinatorErrorOf, type ErrorCode, errorOf, errors } from '../../../../src/protocols/kafka/faults.ts';
 import { batchOf, type PlainRecord } from '../../../support/batches.ts';
+import { faultCodes } from '../../../support/fault-codes.ts';
 
 const page = readFileSync(new URL('../../../../docs/reference/kafka-compatibility.md', import.meta.url), 'utf8');
 

@@ -2,9 +2,10 @@
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import fc from 'fast-check';
-import { fault, faultCodes } from '../../../../src/model/faults.ts';
+import { fault } from '../../../../src/model/faults.ts';
 import { calls } from '../../../../src/protocols/native/calls.ts';
 import type { NativeCallName, Request } from '../../../../src/requests/request.ts';
+import { faultCodes } from '../../../support/fault-codes.ts';
 import { anyRequest } from '../../../support/protocols/native/values.ts';
 
 const page = readFileSync(new URL('../../../../docs/reference/native-protocol.md', import.meta.url), 'utf8');

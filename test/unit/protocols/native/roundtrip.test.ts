@@ -1,7 +1,7 @@
 /** Requests and responses of every native call survive encoding and decoding. */
 import test from 'ava';
 import fc from 'fast-check';
-import { fault, faultCodes } from '../../../../src/model/faults.ts';
+import { fault } from '../../../../src/model/faults.ts';
 import { calls } from '../../../../src/protocols/native/calls.ts';
 import {
   decodeRequest,
@@ -14,6 +14,7 @@ import {
 } from '../../../../src/protocols/native/codec.ts';
 import { type Frame, measure, openFrame } from '../../../../src/protocols/native/frame.ts';
 import type { Reply, Request } from '../../../../src/requests/request.ts';
+import { faultCodes } from '../../../support/fault-codes.ts';
 import { sized } from '../../../support/long.ts';
 import { msgpackFields } from '../../../support/protocols/native/msgpack.ts';
 import { anyHello, anyHelloAnswer, anyReply, anyRequest } from '../../../support/protocols/native/values.ts';
