@@ -9,5 +9,5 @@ test('a stored undo.keepMs of auto is a day, and a new one is refused', (t) => {
   const documents = { version: () => 1, list: () => [{ key: 'undo.keepMs', json: '"auto"' }] };
   t.deepEqual(settings.follow(documents as unknown as Documents), []);
   t.is(settings.undoKeepMs(), 86_400_000);
-  t.regex(String(checkSetting('undo.keepMs', 'auto')), /0 to 30d.*auto/);
+  t.regex(String(checkSetting('undo.keepMs', 'auto')), /from 0 to 2592000000.*it is "auto"/);
 });
