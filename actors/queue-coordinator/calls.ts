@@ -10,15 +10,9 @@ import type { BacklogQuery } from '../../src/model/dependents.ts';
 import { type Fault, failed, fault, MOVED, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { resultsTopicOf } from '../../src/model/job.ts';
-import { definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
+import { declaredSettings, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import { queueProtection } from '../../src/model/protection.ts';
-import {
-  type PartitionQueueRef,
-  QUEUE_DEFAULTS,
-  type QueueRef,
-  type QueueReport,
-  wholeQueueSettingIn,
-} from '../../src/model/queue.ts';
+import { type PartitionQueueRef, type QueueRef, type QueueReport, wholeQueueSettingIn } from '../../src/model/queue.ts';
 import { isIntegerIn } from '../../src/model/queue-settings.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -254,7 +248,7 @@ export class QueueCalls {
     const existing = this.#engine.state.find(ref);
     if (existing !== undefined && version < (this.#versions.get(existing) ?? 0))
       return this.#engine.declare(ref, {}, options);
-    const latest = definition === undefined ? settings : { ...QUEUE_DEFAULTS, ...definition.settings };
+    const latest = definition === undefined ? settings : declaredSettings(definition);
     const declared = this.#engine.declare(ref, latest, options);
     if (declared.ok) this.#versions.set(declared.value, version);
     return declared;

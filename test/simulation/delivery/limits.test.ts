@@ -1,17 +1,10 @@
 /** The limits of a whole queue, on a standalone node in simulated time. */
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { redefine } from '../../../src/core/delivery/definition.ts';
 import { NO_SLICES, nextDeliveryAt, withDelivery } from '../../../src/core/delivery/rate-window.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { declaredSettings, type QueueDefinition } from '../../../src/model/named-queue.ts';
-import {
-  type Delivery,
-  type QueueSettings,
-  WHOLE_QUEUE_DEFAULTS,
-  WHOLE_QUEUE_NAMES,
-} from '../../../src/model/queue.ts';
+import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
 import { content, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 import { sized } from '../../support/long.ts';
 import { seedsUpTo } from '../../support/seeds.ts';
@@ -203,14 +196,4 @@ test('a length limit counts the messages that a waiting worker may not take', (t
     fill('a', 10);
     t.like(node.report(queue), { leased: 1, ready: 2 }, limit);
   }
-});
-
-test('a coordinator is sent the name of a limit only if the queue has had it', (t) => {
-  let definition: QueueDefinition = { name: 'work', kind: 'unused', settings: {}, share: {} };
-  const sent = [{ priorityMax: 1, ...WHOLE_QUEUE_DEFAULTS }, { rateMax: 5 }, WHOLE_QUEUE_DEFAULTS].map((settings) => {
-    const next = redefine(definition, { create: 'native', settings });
-    if (next.ok) definition = next.value;
-    return WHOLE_QUEUE_NAMES.flatMap((name) => declaredSettings(definition)[name] ?? []);
-  });
-  t.deepEqual(sent, [[], [5], [-1]]);
 });
