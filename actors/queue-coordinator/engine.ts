@@ -29,7 +29,6 @@ import { mayHaveFields } from '../../src/model/values/read-value.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { Mover } from '../delivery/mover.ts';
 import { RecordReader } from '../delivery/record-reader.ts';
-import { StoredFeatures } from '../delivery/stored-features.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { layoutPorts, SchemaLayouts } from '../messaging/schema-layouts.ts';
 import { MQTT_EXTENSION } from '../mqtt/contract.ts';
@@ -150,7 +149,6 @@ export class Engine implements QueueEnvironment, DispatchSource {
   /** Those of all MQTT sessions, which are too many for a series each. */
   readonly mqttLosses = { sessions: new RecentLosses(), retained: new RecentLosses() };
   readonly client: BrokerClient;
-  readonly features: StoredFeatures;
   readonly init: QueueCoordinatorInit;
   readonly log: PartitionId;
   readonly security: ConnectionSecurity;
@@ -210,7 +208,6 @@ export class Engine implements QueueEnvironment, DispatchSource {
     stateLog: StateLog<CoordinatorRecord>,
   ) {
     this.client = client;
-    this.features = new StoredFeatures(client);
     this.init = init;
     this.log = log;
     this.security = init.requests.security;

@@ -32,7 +32,6 @@ import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { Mover } from '../delivery/mover.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
-import type { StoredFeatures } from '../delivery/stored-features.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { TopicDirectory } from '../messaging/topic-directory.ts';
 import type { WithServices } from '../requests/request-context.ts';
@@ -68,8 +67,6 @@ export interface QueueHandle {
   readonly nextPosition: number;
   /** How many messages the consumers can take now. */
   readonly credit: number;
-  /** The queue cannot spill yet, and has so much of the queue memory, or of its user's share, that it should stop growing. */
-  readonly isCrowding: boolean;
   readonly totals: Readonly<QueueTotals>;
   /** Set while a deleted queue moves its last dead letters. */
   readonly remains: { readonly terms?: unknown } | undefined;
@@ -155,7 +152,6 @@ export interface ExtensionHost<Entry = unknown> {
   readonly context: Context<Continuation>;
   readonly init: ExtensionInit;
   readonly log: PartitionId;
-  readonly features: StoredFeatures;
   readonly keeper: Pick<Keeper, 'store' | 'forget'>;
   readonly arrivals: Pick<Arrivals, 'expect' | 'forget'>;
   readonly selections: Pick<Selections, 'accept' | 'drop' | 'wake' | 'epochOf' | 'demandedIn' | 'isShared'>;

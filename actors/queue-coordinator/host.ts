@@ -21,7 +21,6 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
   return {
     context,
     topics,
-    features: engine.features,
     keeper: engine.keeper,
     arrivals: engine.arrivals,
     selections: engine.selections,

@@ -322,10 +322,6 @@ export class Queue {
     return backlog.indexed ? backlog.lane(this.settings.priorityMax).end : backlog.next;
   }
 
-  get isCrowding(): boolean {
-    return false;
-  }
-
   /** The most messages that the window may hold now. */
   get windowMax(): number {
     const { unackedMax } = this.settings;

@@ -1,7 +1,6 @@
 /** Message filters. Tags and header sets are translated to SQL92, so the broker stores and evaluates only one form. */
 
 import { failed, ok, type Result } from '../faults.ts';
-import { supports } from '../features.ts';
 import type { MessageContent } from '../message.ts';
 import { headerText, PROPERTY } from '../properties.ts';
 import type { LayoutOf } from '../values/layout.ts';
@@ -58,10 +57,6 @@ export function readsValue(expression: string | undefined): expression is string
   const compiled = expression?.includes('$') ? compileFilter(expression) : undefined;
   return compiled?.ok === true && compiled.value.readsValue === true;
 }
-
-/** Whether some node of the cluster would misread the filter. */
-export const needsUpgrade = (expression: string | undefined, featureLevel: number): boolean =>
-  !supports({ featureLevel }, 'valueFilters') && readsValue(expression);
 
 /** The 0.6.0 client ends a filter with fields in this. */
 const FIELDS_MARK = '\n;';
