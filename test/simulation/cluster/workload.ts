@@ -15,7 +15,12 @@ import { HEAP_KINDS, HeapBudget, type HeapKind } from '../../../src/model/heap-a
 import type { Settings } from '../../../src/settings/settings.ts';
 import { CLOCK_FAULTS } from '../../../src/testing/simulation/clock-faults.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
-import { chooseFaults, injectFaults, SIMULATED_FAULTS } from '../../../src/testing/simulation/faults.ts';
+import {
+  chooseFaults,
+  injectFaults,
+  SIMULATED_FAULTS,
+  type SimulatedFault,
+} from '../../../src/testing/simulation/faults.ts';
 import type { UserShares } from '../../../src/testing/simulation/no-security.ts';
 import type { SimulatedListener } from '../../../src/testing/simulation/node.ts';
 import { usesPacks, withPacks } from '../../../src/testing/simulation/packs.ts';
