@@ -8,6 +8,12 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 
+const MARKERS = [
+  [FORMATS_DOCUMENTS, FORMAT_MARKERS],
+  // Without it, release 0.6.0 has undo off by default, and gives up what this release keeps.
+  ['undo-default', ['new-cluster']],
+] as const;
+
 const WRITE_MS_MAX = 10_000;
 const RETRY_MS = 1_000;
 
@@ -24,18 +30,18 @@ export class FormatMarkers {
   writeMissing(): void {
     const { documents, registered } = this.#metadata;
     if (this.#isWriting || !registered) return;
-    const missing = FORMAT_MARKERS.filter((key) => documents.get(FORMATS_DOCUMENTS, key) === undefined);
-    if (missing.length === 0) return;
+    const isMissing = (namespace: string, key: string): boolean => documents.get(namespace, key) === undefined;
+    const missing = MARKERS.find(([namespace, keys]) => keys.some((key) => isMissing(namespace, key)));
+    if (missing === undefined) return;
+    const [namespace, keys] = missing;
     this.#isWriting = true;
-    const writes = missing.map((key) => ({ key, json: 'true' }));
-    const write = { type: 'writeDocuments', namespace: FORMATS_DOCUMENTS, writes } as const;
-    askCatalog(this.#context, write, this.#context.monotonic() + WRITE_MS_MAX, ({ ok }) => {
-      if (ok) this.#isWriting = false;
-      else this.#context.after(RETRY_MS, () => this.#retry());
-    });
+    const write = { type: 'writeDocuments', namespace, writes: keys.map((key) => ({ key, json: 'true' })) } as const;
+    askCatalog(this.#context, write, this.#context.monotonic() + WRITE_MS_MAX, ({ ok }) =>
+      this.#context.after(ok ? 0 : RETRY_MS, () => this.#continue()),
+    );
   }
 
-  #retry(): void {
+  #continue(): void {
     this.#isWriting = false;
     this.writeMissing();
   }
