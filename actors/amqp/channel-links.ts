@@ -133,22 +133,22 @@ export class ChannelLinks {
   }
 
   delivered(origin: DeliveryOrigin, count: number): void {
-    this.#held.get(this.#coordinators.linkOf(origin))?.add(origin.consumer, count);
+    this.#held.get(this.#coordinators.linkTo(origin.log))?.add(origin.consumer, count);
   }
 
   settle(origin: DeliveryOrigin, position: number, action: SettledRange['action']): void {
-    const link = this.#coordinators.linkOf(origin);
+    const link = this.#coordinators.linkTo(origin.log);
     if (origin.consumer !== 0) this.#held.get(link)?.add(origin.consumer, -1);
     link.settle(origin, position, action);
   }
 
   /** Whether the delivery's session still lasts. Otherwise the message is back in its queue. */
   isCurrent(origin: DeliveryOrigin): boolean {
-    return origin.epoch === this.#coordinators.linkOf(origin).epoch;
+    return origin.epoch === this.#coordinators.linkTo(origin.log).epoch;
   }
 
   starved(origin: DeliveryOrigin): void {
-    const link = this.#coordinators.linkOf(origin);
+    const link = this.#coordinators.linkTo(origin.log);
     if (!this.#starved.includes(link)) this.#starved.push(link);
   }
 

@@ -3,7 +3,6 @@
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ChannelDetails } from '../../src/model/amqp/reports.ts';
 import { assert } from '../../src/model/assert.ts';
-import { supports } from '../../src/model/features.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { isPayload } from '../../src/model/payload.ts';
 import { PROPERTY, textHeader } from '../../src/model/properties.ts';
@@ -293,7 +292,6 @@ export class Channel implements PublishingChannel {
 
   /** Undefined if the declaration has to wait for the connection's messages. */
   #overtakenBy(method: Declaration): Overtaken | undefined {
-    if (!supports(this.#owner.link.services.metadata.cluster, 'sharedWrites')) return undefined;
     if (method.name !== 'queue.declare' || method.noWait) return { pending: 0, expected: undefined };
     const pending = this.#publisher.pendingFor(method.queue);
     if (pending === undefined) return undefined;

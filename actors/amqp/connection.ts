@@ -51,7 +51,7 @@ const CLOSE_MS_MAX = 1_000;
 /** A check looks at all unacked deliveries, so the pause between two has a minimum. */
 const ACK_CHECK_MS = { min: 100, max: 60_000 };
 const FRAME_TYPES: readonly number[] = Object.values(FRAME);
-/** For a coordinator of an earlier release, which gives no reason. */
+/** For a coordinator of 0.6.0, which gives no reason. */
 const BLOCKED_REASON = 'low on memory or storage, or over the share of this user or the backlog limit of a queue';
 
 export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
@@ -147,7 +147,7 @@ export class AmqpConnection implements PushHandler, ChannelOwner, LinkOwner {
       case 'amqpDeliveries':
       case 'amqpStarved':
       case 'amqpCancelled': {
-        const link = coordinators?.linkOf(message.origin);
+        const link = coordinators?.linkTo(message.origin.log);
         if (message.origin.epoch !== link?.epoch || this.#phase === 'closing') return true;
         if ('cost' in message) link.unreported += message.cost;
         this.#byId.get(message.origin.channel)?.pushed(message);

@@ -104,13 +104,13 @@ export interface AttachCommand {
   readonly op: 'attach';
   readonly vhost: string;
   readonly connection: string;
-  /** The name that the client gave its connection. Absent from earlier releases. */
+  /** The name that the client gave its connection. A session of the management API has none. */
   readonly name?: string;
   readonly epoch: number;
   readonly principal: Principal;
   readonly resume: readonly (ConsumeCommand | PrefetchCommand)[];
-  /** The client still holds these from earlier sessions, so they count against its prefetch. Absent from earlier releases. */
-  readonly unacked?: readonly DeliveryCount[];
+  /** The client still holds these from earlier sessions, so they count against its prefetch. */
+  readonly unacked: readonly DeliveryCount[];
 }
 
 export type DeliveryCount = readonly [channel: ChannelId, consumer: number, count: number];
@@ -146,8 +146,8 @@ export interface CheckCommand {
 export interface PublishCommand {
   readonly op: 'publish';
   readonly messages: readonly Publish[];
-  /** Of the virtual host's topic. Absent for nodes of earlier releases. */
-  readonly partition?: number;
+  /** Of the virtual host's topic. */
+  readonly partition: number;
 }
 
 /** A `blocked` message was not stored, and is sent again later. */
@@ -167,8 +167,8 @@ export interface ProgressCommand {
   /** Set on a report without a response. It is sent again after a planned move, and applied only once. */
   readonly serial?: number;
   readonly settled: readonly SettledRange[];
-  /** Settled deliveries of earlier sessions, which only free credit. Absent from earlier releases. */
-  readonly forgotten?: readonly DeliveryCount[];
+  /** Settled deliveries of earlier sessions, which only free credit. */
+  readonly forgotten: readonly DeliveryCount[];
   /** The cost of the deliveries that were written since the last report. A negative number shrinks the window. */
   readonly written: number;
   /** Channels that an error has closed. */
@@ -194,8 +194,8 @@ export type SessionCommand =
   | { readonly op: 'detach' };
 
 export interface DeliveryOrigin {
-  /** The coordinator. Absent if that is the primary on a node of an earlier release. */
-  readonly log?: PartitionId;
+  /** The coordinator. */
+  readonly log: PartitionId;
   readonly epoch: number;
   readonly channel: ChannelId;
   /** 0 for `basic.get`. */
@@ -231,7 +231,7 @@ export interface Answer {
   /** From a secondary, for `count`. */
   readonly messageCount?: number | undefined;
   readonly statuses?: readonly PublishStatus[];
-  /** Why some of the messages are blocked. Absent from earlier releases. */
+  /** Why some of the messages are blocked. Absent from 0.6.0. */
   readonly blockedReason?: string;
   /** For `publish`: the coordinator that should get the next messages, if it is another. */
   readonly publishAt?: 'primary' | 'nearest';
@@ -242,7 +242,7 @@ export interface Answer {
   readonly got?: { readonly origin: DeliveryOrigin; readonly message: Outgoing; readonly messageCount: number };
   /** The first position of a stream consumer. */
   readonly startsAt?: number;
-  /** For `consume`. Absent from earlier releases, and for direct reply-to, whose queue is created again if it is lost. */
+  /** For `consume`. Absent for direct reply-to, whose queue is created again if it is lost. */
   readonly queueId?: number | undefined;
 }
 

@@ -4,7 +4,6 @@
  */
 import type { Address, Down } from '../../runtime/actor.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
-import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
@@ -168,7 +167,7 @@ export class CoordinatorLink {
       forgotten: this.#forgotten.splice(0),
       closed: this.#closed.splice(0),
     };
-    if (!needsResponse && supports(this.#owner.link.services.metadata.cluster, 'selections')) {
+    if (!needsResponse) {
       const numbered = { ...report, serial: ++this.#serial };
       this.#unconfirmed.push(numbered);
       this.#tell(numbered);
@@ -212,7 +211,6 @@ export class CoordinatorLink {
     const { context, services } = this.#owner.link;
     this.#address = null;
     this.#owner.after(retryMs, () => {
-      if (!supports(services.metadata.cluster, 'handOver')) return this.#lost(since);
       const address = leaderAddress(services.metadata, this.log, queueCoordinatorAddress);
       this.#request(address, { op: 'rejoin', connection: this.#owner.id, epoch: this.epoch }, (result) => {
         if (answerOf(result)?.hasSession) this.#linked(address);

@@ -1,11 +1,10 @@
 /** A connection's links to the coordinators of its virtual host. Those to secondaries are opened on first use. */
 import type { Down } from '../../runtime/actor.ts';
 import { partitionOfShard } from '../../src/core/delivery/order.ts';
-import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { gather } from '../messaging/gather.ts';
-import type { Answer, DeliveryOrigin, SessionCommand } from './contract.ts';
+import type { Answer, SessionCommand } from './contract.ts';
 import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';
 
 /** The command's result does not depend on the acks at other coordinators, so only its reply waits for them. */
@@ -29,20 +28,9 @@ export class Coordinators {
     return this.links.length > 1 || this.primary.secondaries.length > 0;
   }
 
-  /** False while a node of an earlier release is in the cluster. */
-  get areUpgraded(): boolean {
-    return supports(this.#owner.link.services.metadata.cluster, 'wideTopics');
-  }
-
-  /** Whether the primary sends publishers elsewhere under load, so that they can begin there. */
-  get advisesPublishers(): boolean {
-    return supports(this.#owner.link.services.metadata.cluster, 'selections');
-  }
-
   /** Whether a get runs beside its barrier instead of after it, which saves a round trip between nodes. */
   get checksGets(): boolean {
-    const { metadata } = this.#owner.link.services;
-    return metadata.clustered && supports(metadata.cluster, 'sharedWrites');
+    return this.#owner.link.services.metadata.clustered;
   }
 
   linkTo(log: PartitionId): CoordinatorLink {
@@ -50,10 +38,6 @@ export class Coordinators {
     const link = new CoordinatorLink(this.#owner, this.#vhost, log);
     this.links.push(link);
     return link;
-  }
-
-  linkOf({ log }: DeliveryOrigin): CoordinatorLink {
-    return log === undefined ? this.primary : this.linkTo(log);
   }
 
   /** The partition of the virtual host's topic that is cheapest to reach from the connection's shard. */

@@ -48,8 +48,8 @@ export class Publisher {
   /** Both are chosen for the first message. The partition never changes, so that its readers get the messages in order. */
   #link: CoordinatorLink | null = null;
   #partition: number | null = null;
-  /** Undefined until the first message. */
-  #prefersPrimary: boolean | undefined;
+  /** The primary sends publishers elsewhere under load, so they begin there. */
+  #prefersPrimary = true;
   readonly #queued: PendingPublish[] = [];
   /** The first messages of the queue are in flight, or wait for another attempt. */
   #inFlight = 0;
@@ -81,8 +81,7 @@ export class Publisher {
   /** Has a transaction's message checked and routed, in order with the other messages. */
   check(entry: PendingPublish): void {
     const { message, bytes } = entry;
-    if (this.#coordinators.areUpgraded)
-      this.add({ ...entry, message: withoutBody(message), bytes: bytes - message[4].length, checks: entry });
+    this.add({ ...entry, message: withoutBody(message), bytes: bytes - message[4].length, checks: entry });
   }
 
   /** Counts the unconfirmed messages. Undefined if that is not possible, or if one of them may be returned. */
@@ -112,7 +111,6 @@ export class Publisher {
     const { checks, message } = queued[0] as PendingPublish;
     const isCheck = checks !== undefined;
     this.#link ??= this.#coordinators.nearest();
-    this.#prefersPrimary ??= this.#coordinators.advisesPublishers;
     const isForPrimary = this.#prefersPrimary || isCheck || isDirectReply(message[1], message[2]);
     const link = isForPrimary ? this.#coordinators.primary : this.#link;
     if (!link.attached) return;

@@ -1,16 +1,16 @@
 /**
  * Finds the local queues that must not grow, so that only their own publishers are blocked. A queue is congested while
- * its ready messages exceed the `unconsumedBytesMax` of the virtual host's topic, or while it crowds the queue memory.
+ * its ready messages exceed the `unconsumedBytesMax` of the virtual host's topic.
  */
 import type { TopicSettings } from '../../../src/model/topic.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { Environment } from './environment.ts';
 
 /**
- * What holds the messages: an ordinary queue, a stream, the queue of a delayed exchange, or one of withheld messages. A
- * stream keeps what has been read, so only its own limits apply to its bytes.
+ * What holds the messages: an ordinary queue, the queue of a delayed exchange, or one of withheld messages. A stream is
+ * never congested: it keeps what has been read, so only its own limits apply to its bytes.
  */
-export type BacklogKind = 'queue' | 'stream' | 'delayed' | 'withheld';
+export type BacklogKind = 'queue' | 'delayed' | 'withheld';
 
 /** A congested queue, and the reason for its publishers. The reason names nothing, because they may not see the queue. */
 export type Congested = readonly [queue: string, reason: string];
@@ -23,13 +23,10 @@ interface Backlog {
 
 const SUBJECTS: Record<BacklogKind, string> = {
   queue: 'the backlog of a queue',
-  stream: 'a stream',
   delayed: 'the backlog of a delayed exchange',
   withheld: 'the backlog of messages withheld for a refused binding or mapping (see "callboard acl delegations")',
 };
 
-/** A queue whose consumers keep up is not to blame for a shortage of memory. */
-const HARMLESS_MESSAGES = 100;
 const WARN_INTERVAL_MS = 10_000;
 const NO_QUEUES: readonly Congested[] = [];
 
@@ -74,8 +71,7 @@ export class Congestion {
 
   #causeOf(handle: QueueHandle, kind: BacklogKind): string | null {
     const { host, sources } = this.#environment;
-    if (handle.ready > HARMLESS_MESSAGES && handle.isCrowding) return `${SUBJECTS[kind]} takes too much queue memory`;
-    const source = kind === 'stream' ? undefined : sources.targetOf(this.#vhost, null);
+    const source = sources.targetOf(this.#vhost, null);
     const settings = source && host.topics.get(source.topic)?.settings;
     const bytesMax = settings && refusesUnconsumed(settings) ? (settings.unconsumedBytesMax ?? -1) : -1;
     return bytesMax >= 0 && handle.readyBytes > bytesMax ? `${SUBJECTS[kind]} exceeds unconsumedBytesMax` : null;

@@ -167,7 +167,6 @@ export class HeldMessages {
       },
       cancelled: () => {},
     };
-    host.features.enable('heldMessages');
     this.#queues.set(key, handle);
     handle.subscribe(consumer);
   }

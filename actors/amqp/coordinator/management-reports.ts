@@ -88,7 +88,7 @@ function totalsRow(
   { vhost, primary, environment }: Client,
   queues: readonly AmqpQueue[],
   remote: RemoteCounts,
-): ReportRows['queueTotals'] {
+): Omit<ReportRows['queueTotals'], 'exchanges'> {
   const row = { queues: 0, ready: 0, unacked: 0, held: 0, consumers: 0, totals: noTraffic(), rates: noTraffic() };
   const now = environment.host.context.monotonic();
   for (const queue of queues) {

@@ -29,7 +29,7 @@ import { checkUnprotected, withProtection } from './protection.ts';
 import type { Role } from './role.ts';
 import { Session, unlessFailed } from './session.ts';
 import { askPeer, type ManageCommand } from './sync.ts';
-import { checkRemoval, requireUpgraded } from './topology.ts';
+import { checkRemoval } from './topology.ts';
 import { storeEntry } from './undo.ts';
 
 type Respond<T = unknown> = (result: Result<T>) => void;
@@ -51,6 +51,7 @@ export function manage(role: Role, command: ManageCommand, from: Address, respon
     connection: `management-${++lastSession}`,
     epoch: 0,
     resume: [],
+    unacked: [],
   } as const;
   const session = new Session(new Client(role, from, attach));
   session.client.mayConsumeNextQueue = false;
@@ -169,7 +170,6 @@ function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 
   const { change: kind, ...policy } = change;
   if (kind === 'policy') checkPolicy(policy as AmqpChange & { change: 'policy' });
   const given = 'pattern' in policy ? { ...policy, ...(runAs && { runAs }) } : null;
-  if (given !== null && 'protected' in given.definition) requireUpgraded(client, 'protection');
   const stored = withProtection(vhost, name, operator, given);
   if (stored !== null) requireTargets(client, stored);
   if (stored !== null || existed) vhost.setPolicy(name, operator, stored, client.targetOf(null).topicName);
@@ -274,7 +274,7 @@ function publish(session: Session, action: Action<'publish'>, respond: Respond<b
     propertiesFromJson(action.properties),
     body,
   ] as const;
-  session.handle({ op: 'publish', messages: [message] }, (answer) => {
+  session.handle({ op: 'publish', messages: [message], partition: 0 }, (answer) => {
     if (!answer.ok) return respond(answer);
     const status = answer.value.error ?? answer.value.statuses?.[0];
     if (typeof status === 'object') respond(ok({ error: status }));
@@ -300,6 +300,7 @@ function get(
     const progress = {
       op: 'progress',
       settled: settled.map((range) => ({ ...range, action })),
+      forgotten: [],
       written: 0,
       closed: [],
     } as const;

@@ -8,7 +8,6 @@
 import type { Address } from '../../../runtime/actor.ts';
 import { shardInName } from '../../../runtime/address.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { parallelismOf } from '../../../src/model/ordered-topics.ts';
@@ -188,8 +187,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     const queues = this.vhost.queues.size;
     const forGrowth = metadata.clustered && queues <= WIDENED_QUEUES_MAX ? queues + 1 : 1;
     const count = partitions ? Math.max(partitions, parallelismOf(metadata, host.context.shards), forGrowth) : 1;
-    if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size || !supports(metadata.cluster, 'wideTopics'))
-      return;
+    if (Math.min(count, QUEUE_PARTITIONS) <= 1 + this.#history.joined.size) return;
     const secondaries = furtherCoordinators(this.environment, [host.log, ...this.secondaries], count);
     if (secondaries.length > 0) this.#log({ type: 'widened', secondaries, cut: this.position() });
   }
@@ -223,14 +221,12 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
     this.checkWaiting();
   }
 
-  /** A secondary of an earlier release never asks for a sync. */
   #announceRouting(cut: Cut): void {
     if (isSameCut(this.#cut, cut)) return;
-    const syncsAll = !supports(this.environment.metadata.cluster, 'selections');
     this.round++;
     this.#cut = cut;
     for (const peer of this.#peers) {
-      if (syncsAll || peer.hasArrivals || peer.isWoken || peer.state.publishing) peer.sync();
+      if (peer.hasArrivals || peer.isWoken || peer.state.publishing) peer.sync();
       else if (!this.#lagTimer.isSet) this.#lagTimer.within(LAG_MS);
     }
   }
@@ -256,8 +252,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   /** Lets the queue's coordinator prepare for a get or consume, while the command waits or is on its way there. */
   announceConsumer(queue: string): void {
-    const { metadata } = this.environment;
-    if (!metadata.clustered || !supports(metadata.cluster, 'sharedWrites')) return;
+    if (!this.environment.metadata.clustered) return;
     const at = this.vhost.queues.get(queue)?.remote?.at;
     if (at === undefined) this.logConsumer(queue);
     else tellPeer(this.environment, at, { op: 'expect', vhost: this.vhost.name, queue });
@@ -331,10 +326,7 @@ export class Primary extends Role<HistoryRecord> implements PeerOwner {
 
   whenSettled(then: Done): void {
     const { version } = this.#history;
-    const { host } = this.environment;
-    host.features.whenIdle(['hashExchanges', 'heldMessages', 'protection'], () =>
-      host.whenCommitted(() => this.until(() => this.#peers.every((peer) => peer.has(version)), then)),
-    );
+    this.environment.host.whenCommitted(() => this.until(() => this.#peers.every((peer) => peer.has(version)), then));
   }
 
   whenDefined(then: Done): void {

@@ -116,7 +116,7 @@ export class Publishing {
   }
 
   /** Decides which messages are stored. An error closes its channel, so that channel's later messages are not. */
-  #sort({ messages, partition = 0 }: PublishCommand): Sorted {
+  #sort({ messages, partition }: PublishCommand): Sorted {
     const { role, principal } = this.#client;
     const sorted: Sorted = {
       records: [],

@@ -8,7 +8,6 @@
  */
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { FEATURES, highestInUse, supports } from '../../../src/model/features.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import type { Environment } from './environment.ts';
 import { Primary } from './primary.ts';
@@ -32,8 +31,6 @@ export interface RoleOwner {
 const CHECK_MS = 500;
 /** While a role stays without a topic, the pause between two checks doubles up to this. */
 const CHECK_MS_MAX = 30_000;
-/** The record rules out a downgrade, so an upgraded cluster does without it while it would free fewer roles than this. */
-const TOLERATED_ROLES = 32;
 
 export class Retirement {
   readonly #environment: Environment;
@@ -93,24 +90,13 @@ export class Retirement {
     const inUse = this.#inUse();
     const obsolete = unrouted.filter((role) => this.#isObsolete(role, inUse));
     const isSpread = (role: Role): role is Primary => role instanceof Primary && role.secondaries.length > 0;
-    const spread = obsolete.filter(isSpread);
     for (const role of obsolete)
       if (role instanceof Primary ? !isSpread(role) : (role as Secondary).version === 0)
         this.#owner.drop(role.vhost.name);
-    if (spread.length > 0 && this.#mayLog(spread.length))
-      for (const primary of spread) primary.dismissSecondaries(() => this.#end(primary));
+    for (const primary of obsolete.filter(isSpread)) primary.dismissSecondaries(() => this.#end(primary));
     this.#pauseMs = Math.min(CHECK_MS_MAX, 2 * this.#pauseMs);
     this.#timer.within(this.#pauseMs);
   }
-
-  #mayLog(roles: number): boolean {
-    const { host, metadata } = this.#environment;
-    const isRaised = highestInUse('format', metadata.documents, false) >= FEATURES.retiredVhosts.format;
-    if (!supports(metadata.cluster, 'retiredVhosts') || (!isRaised && roles < TOLERATED_ROLES)) return false;
-    return host.features.enable('retiredVhosts', this.#enabled);
-  }
-
-  readonly #enabled = (): void => this.#timer.within(0);
 
   #end({ vhost }: Primary): void {
     const { host, sources } = this.#environment;

@@ -1,7 +1,6 @@
 /** What the primary and the secondaries of a virtual host have in common. sync.ts explains how they work together. */
 import type { Principal } from '../../../src/model/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { gatherEach } from '../../messaging/gather.ts';
@@ -107,10 +106,9 @@ export abstract class Role<Entry = unknown> implements TopologyOwner {
       : [...own, ...others.filter((name) => this.vhost.queues.get(name)?.handle === null)];
   }
 
-  /** Why all messages of the user must wait, if they must. Once backlogs can spill, they need no queue memory. */
+  /** Why all messages of the user must wait, if they must. Backlogs can spill, so they need no queue memory. */
   whyBlocked(principal: Principal): string | undefined {
-    const { host, metadata } = this.environment;
-    if (this.full && !supports(metadata.cluster, 'spilling')) return 'queue memory is full';
+    const { host } = this.environment;
     const isOverShare =
       this.pressure.users.includes(principal.user) || host.checkShare(principal, 'deliveryMemory') !== null;
     return isOverShare ? "this user's share of queue memory is used up" : undefined;

@@ -103,8 +103,8 @@ export class Routing implements Destinations {
   finish(): void {
     if (this.#grown.size === 0) return;
     for (const { handle, definition, isStream, consumers } of this.#grown) {
-      this.#role.congestion.grown(handle, definition.name, isStream ? 'stream' : 'queue');
       if (isStream) for (const consumer of consumers) consumer.wake();
+      else this.#role.congestion.grown(handle, definition.name, 'queue');
     }
     this.#grown.clear();
   }

@@ -1,6 +1,5 @@
 /** A coordinator that holds some queues of a virtual host. It copies the topology, and routes behind the primary. */
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
@@ -90,7 +89,7 @@ export class Secondary extends Role<SecondaryRecord> {
   }
 
   /** Earlier selections may reach behind a step that the primary has lost in a crash. */
-  #select({ selections = [], upTo }: SyncCommand): void {
+  #select({ selections, upTo }: SyncCommand): void {
     const { host, sources } = this.environment;
     this.sourcesChanged();
     for (const selection of selections) {
@@ -123,12 +122,12 @@ export class Secondary extends Role<SecondaryRecord> {
 
   betterPublisher(count: number): 'primary' | undefined {
     const isLight = count === 1 && this.storing === 0 && !this.#expectsSync;
-    return isLight && supports(this.environment.metadata.cluster, 'selections') ? 'primary' : undefined;
+    return isLight ? 'primary' : undefined;
   }
 
   wakePrimaryIfNeeded(): void {
-    const { host, metadata, sources } = this.environment;
-    if (this.#expectsSync || this.#respond !== null || !supports(metadata.cluster, 'selections')) return;
+    const { host, sources } = this.environment;
+    if (this.#expectsSync || this.#respond !== null) return;
     this.#expectsSync = this.#needsSyncs;
     if (!this.#expectsSync) return;
     const { name: vhost, primary } = this.vhost;
@@ -207,14 +206,14 @@ export class Secondary extends Role<SecondaryRecord> {
   }
 
   #answer(stalled: boolean): void {
-    const { host, sources, metadata } = this.environment;
+    const { host, sources } = this.environment;
     const respond = this.#respond;
     if (respond === null) return;
     this.#respond = null;
     this.#isCaughtUp = true;
     const follows = sources.followed(this.vhost.name);
     // The stored messages that this sync has covered are confirmed after this answer, so only further ones count.
-    const publishing = this.storing > 1 || this.#needsSyncs || !supports(metadata.cluster, 'selections');
+    const publishing = this.storing > 1 || this.#needsSyncs;
     this.#expectsSync = publishing;
     const answer = ok({ version: this.#version, stalled, publishing, follows, pressure: this.ownPressure });
     const state = `${this.#version} ${follows}`;
@@ -228,10 +227,9 @@ export class Secondary extends Role<SecondaryRecord> {
 
   /** The primary's log has the steps, so a client need not wait for this one, unless a restart could revive a deleted queue. */
   #reportApplied(): void {
-    const { host, metadata } = this.environment;
+    const { host } = this.environment;
     const { steps } = this.#sync as SyncCommand;
-    if (!supports(metadata.cluster, 'sharedWrites') || steps.some(({ change }) => change.type === 'queueDeleted'))
-      return;
+    if (steps.some(({ change }) => change.type === 'queueDeleted')) return;
     const { name: vhost, primary } = this.vhost;
     tellPeer(this.environment, primary, { op: 'wake', vhost, log: host.log, awaited: [], applied: this.#version });
   }

@@ -33,7 +33,7 @@ export interface SessionNote extends Identity {
   readonly op: 'session';
   readonly address: Address;
   readonly windowBytes: number;
-  /** See {@link ProgressCommand.serial}. Absent in earlier releases. */
+  /** See {@link ProgressCommand.serial}. Absent in the stored notes of earlier releases. */
   readonly lastSerial?: number;
 }
 
@@ -85,7 +85,7 @@ export class Session {
       this.#lastSerial = note.lastSerial ?? 0;
       this.client.window.bytes = 0;
     } else if (note.op === 'held') this.#channel(note.channel).takeOver(note);
-    else this.resume({ resume: [note] });
+    else this.resume({ resume: [note], unacked: [] });
   }
 
   isAwaiting({ connection, epoch }: RejoinCommand): boolean {
@@ -100,7 +100,7 @@ export class Session {
   }
 
   /** Registers the consumers of an earlier session, and cancels those that are no longer possible. */
-  resume({ resume, unacked = [] }: Pick<AttachCommand, 'resume' | 'unacked'>): void {
+  resume({ resume, unacked }: Pick<AttachCommand, 'resume' | 'unacked'>): void {
     const { epoch } = this.client;
     for (const [channel, consumer, count] of unacked) this.#channel(channel).addCredit(consumer, -count);
     for (const { channel } of resume) this.#channel(channel);
@@ -337,7 +337,7 @@ export class Session {
     }
   }
 
-  #progress({ settled, forgotten = [], closed, written, serial }: ProgressCommand): void {
+  #progress({ settled, forgotten, closed, written, serial }: ProgressCommand): void {
     if (serial !== undefined && serial <= this.#lastSerial) return;
     this.#lastSerial = serial ?? this.#lastSerial;
     const { window } = this.client;

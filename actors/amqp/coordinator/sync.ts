@@ -42,7 +42,7 @@ export interface Pressure {
   readonly full: boolean;
   readonly users: readonly string[];
   readonly queues: readonly string[];
-  /** The reasons for `queues`. Absent from earlier releases, which also leave them out when they pass a pressure on. */
+  /** The reasons for `queues`. Absent from 0.6.0, which also leaves them out when it passes a pressure on. */
   readonly reasons?: readonly Congested[];
   /** Queues of secondaries that are at the limit of a `reject-publish` policy. Their new messages are refused. */
   readonly rejecting?: readonly string[];
@@ -63,8 +63,8 @@ export interface SyncCommand {
   /** The records from `rejectedFrom` to `upTo` that a queue of the primary has refused. Null if they are unknown. */
   readonly rejected: readonly RecordPosition[];
   readonly rejectedFrom: Cut | null;
-  /** They replace those of the previous sync. Absent in earlier releases. */
-  readonly selections?: readonly MappedSelection[];
+  /** They replace those of the previous sync. */
+  readonly selections: readonly MappedSelection[];
   /** The topics that all coordinators follow. Messages may be stored only in these. */
   readonly agreed: readonly TopicId[];
   readonly pressure: Pressure;
@@ -156,7 +156,7 @@ export const RETRY_MS = 100;
 const TIMEOUT_MS = 10_000;
 
 export const merged = (all: readonly Pressure[]): Pressure =>
-  all.reduce((sum, { full, users, queues = [], reasons = [], rejecting = [] }) => {
+  all.reduce((sum, { full, users, queues, reasons = [], rejecting = [] }) => {
     if (!full && users.length + queues.length + rejecting.length === 0) return sum;
     const union = (a: readonly string[], b: readonly string[]): string[] => [...new Set([...a, ...b])];
     return {

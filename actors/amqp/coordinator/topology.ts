@@ -2,13 +2,10 @@
 
 import { addDeclarer } from '../../../src/core/access/indirect.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
-import { type Feature, notSupported, supports } from '../../../src/model/features.ts';
 import {
   checkEquivalent,
   checkSupported,
   exchangeArguments,
-  HASH_TYPE,
-  keepsDeadLetters,
   OPTIONAL_ON_REDECLARE,
   type QueueArguments,
   queueArguments,
@@ -88,12 +85,6 @@ export function bindingOf(method: BindMethod): Binding {
   return { source, destinationType, destination, routingKey, args };
 }
 
-/** A node of an earlier release would ignore the feature. */
-export function requireUpgraded({ environment }: Client, feature: Feature): void {
-  if (!supports(environment.metadata.cluster, feature))
-    throw new AmqpError('PRECONDITION_FAILED', notSupported(feature).message);
-}
-
 /** Returns the reply, or throws an {@link AmqpError}. Null tells a method that overtakes messages to wait for them. */
 export function executeTopology(
   client: Client,
@@ -155,7 +146,6 @@ function declareExchange(client: Client, method: Method<'exchange.declare'>): vo
     return;
   }
   checkNotReserved('exchange', name);
-  if (routingTypeOf(definition) === HASH_TYPE) requireUpgraded(client, 'hashExchanges');
   const alternate = definition.args['alternate-exchange'];
   if (alternate !== undefined) {
     client.require('read', 'exchange', name);
@@ -286,14 +276,12 @@ function declareQueue(client: Client, method: Method<'queue.declare'>, serverNam
     defaultTypeOf(client, existing, durable && !autoDelete && !serverNamed),
   );
   const definition = { name, durable, autoDelete, args, owner: exclusive ? client.connection : null };
-  if (args['x-protected'] !== undefined) requireUpgraded(client, 'protection');
   if (args['x-protected'] && (!durable || autoDelete || 'x-expires' in args))
     throw new AmqpError(
       'PRECONDITION_FAILED',
       `protected ${subject} must be durable, and not exclusive, auto-delete or expiring`,
     );
   if (existing !== undefined) return redeclareQueue(client, existing, definition);
-  if (keepsDeadLetters(args)) requireUpgraded(client, 'heldMessages');
   checkSupported(method.args, subject);
   checkReplicas(client, replicasOf(method.args, subject), subject);
   if (args['x-queue-type'] !== 'classic' && (!durable || autoDelete || serverNamed))

@@ -16,10 +16,6 @@ export interface QueueCounts {
   readonly hasWithheld?: boolean;
 }
 
-const NONE: Traffic = { published: 0, delivered: 0, acked: 0 };
-
-export const NO_STATISTICS: QueueStatistics = { readyBytes: 0, totals: NONE, rates: NONE };
-
 type TrafficSums = Record<keyof Traffic, number>;
 
 export const noTraffic = (): TrafficSums => ({
@@ -33,8 +29,17 @@ export const noTraffic = (): TrafficSums => ({
   gotNoAck: 0,
 });
 
+export const NO_STATISTICS: QueueStatistics = {
+  readyBytes: 0,
+  unackedBytes: 0,
+  memoryBytes: 0,
+  utilisation: 0,
+  totals: noTraffic(),
+  rates: noTraffic(),
+};
+
 export function addTraffic(sums: TrafficSums, traffic: Traffic): void {
-  for (const kind in traffic) sums[kind as keyof Traffic] += traffic[kind as keyof Traffic] ?? 0;
+  for (const kind in traffic) sums[kind as keyof Traffic] += traffic[kind as keyof Traffic];
 }
 
 export class QueueTraffic {
@@ -74,7 +79,7 @@ export class QueueTraffic {
     }
   }
 
-  report(now: number): Required<Pick<QueueStatistics, 'totals' | 'rates' | 'utilisation'>> {
+  report(now: number): Pick<QueueStatistics, 'totals' | 'rates' | 'utilisation'> {
     const totals = {
       published: this.published,
       acked: this.acked,

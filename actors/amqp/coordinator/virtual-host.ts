@@ -16,8 +16,6 @@ import { compilePattern } from '../../../src/model/safe-pattern.ts';
 import {
   DELAYED_TYPE,
   type ExchangeArguments,
-  HASH_TYPE,
-  keepsDeadLetters,
   PREDECLARED_EXCHANGES,
   type QueueArguments,
   queueSettingsOf,
@@ -94,11 +92,11 @@ export type Change =
       readonly policy: StoredPolicy | null;
       readonly topic: string;
     }
-  /** Replaces a recorded user. Earlier releases ignore it. */
+  /** Replaces a recorded user. */
   | ({ readonly type: 'assigned'; readonly runAs: Principal } & Assignee);
 
 /**
- * Part of the storage format, and ignored by earlier releases. The settings of many local queues are following a changed
+ * Part of the storage format. The settings of many local queues are following a changed
  * policy. `topic` is that of the virtual host, or null at the end.
  */
 export interface Reconfiguring {
@@ -705,8 +703,6 @@ export class VirtualHost {
   #setArguments(queue: AmqpQueue): void {
     const args = this.argumentsOf(queue.definition);
     queue.args = args;
-    if (keepsDeadLetters(args)) this.#host.features.enable('heldMessages');
-    if (args['x-protected']) this.#host.features.enable('protection');
     if (!isLocal(queue)) return;
     queue.handle.traits = {
       unackedUpToMemory: true,
@@ -718,8 +714,6 @@ export class VirtualHost {
   }
 
   #addExchange(definition: ExchangeDefinition): void {
-    // Also during a replay, because 0.2.0 stored such exchanges without raising the format.
-    if (routingTypeOf(definition) === HASH_TYPE) this.#host.features.enable('hashExchanges');
     const matcher = createMatcher(routingTypeOf(definition), definition.args);
     this.exchanges.set(definition.name, {
       definition,

@@ -8,7 +8,7 @@
  * - A link that is removed stays refused, so removing it neither reveals nor discards a message.
  * - Only a purge, the deletion of the destination, or a limit at which the destination would drop them too, discards them.
  *
- * An earlier release ignores the internal queues, and so keeps their messages without delivering them.
+ * Release 0.6.0 ignores the internal queues, and so keeps their messages without delivering them.
  */
 import type { Review } from '../../../src/core/access/review.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
@@ -243,8 +243,8 @@ export class WithheldMessages {
     if (queue === undefined || queue.handle.refuses(message.value?.length ?? 0)) return false;
     queue.handle.enqueue(message, enqueueOptionsOf(queue, message, tag, environment.host.context));
     queue.traffic.published++;
-    congestion.grown(queue.handle, route[1], queue.isStream ? 'stream' : 'queue');
-    for (const consumer of queue.isStream ? queue.consumers : []) consumer.wake();
+    if (queue.isStream) for (const consumer of queue.consumers) consumer.wake();
+    else congestion.grown(queue.handle, route[1], 'queue');
     return true;
   }
 }

@@ -101,20 +101,19 @@ export interface Traffic {
   /** In any way. */
   readonly delivered: number;
   readonly acked: number;
-  /** The optional fields of statistics are absent for coordinators of 0.2.0. */
-  readonly redelivered?: number;
-  readonly consumedNoAck?: number;
-  readonly got?: number;
-  readonly gotNoAck?: number;
-  readonly gotEmpty?: number;
+  readonly redelivered: number;
+  readonly consumedNoAck: number;
+  readonly got: number;
+  readonly gotNoAck: number;
+  readonly gotEmpty: number;
 }
 
 export interface QueueStatistics {
   readonly readyBytes: number;
-  readonly unackedBytes?: number;
-  readonly memoryBytes?: number;
+  readonly unackedBytes: number;
+  readonly memoryBytes: number;
   /** The fraction of the time in which no message had to wait for a consumer. */
-  readonly utilisation?: number;
+  readonly utilisation: number;
   /** The tag of the single active consumer. */
   readonly activeTag?: string;
   readonly totals: Traffic;
@@ -155,10 +154,10 @@ export interface ReportRows {
     Partial<ExchangeStatistics> & { readonly type: string; readonly internal: boolean; readonly topic: string };
   readonly bindings: BindingEnds & { readonly routingKey: string; readonly arguments: Arguments; readonly key: string };
   readonly policies: Policy;
-  /** The sums of all queues, as one row. A coordinator of an earlier release returns its `queues`, which lack the two counts. */
+  /** The sums of all queues, as one row. */
   readonly queueTotals: Pick<ReportRows['queues'], 'ready' | 'unacked' | 'held' | 'consumers' | 'totals' | 'rates'> & {
-    readonly queues?: number;
-    readonly exchanges?: number;
+    readonly queues: number;
+    readonly exchanges: number;
   };
   readonly queueNames: string;
   readonly exchangeNames: string;

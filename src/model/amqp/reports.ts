@@ -12,8 +12,8 @@ export interface AmqpRows {
     readonly ready: number;
     readonly unacked: number;
     readonly consumers: number;
-    /** Messages per second. A coordinator of an earlier release does not report them. */
-    readonly rates?: Pick<Traffic, 'published' | 'delivered' | 'acked'>;
+    /** Messages per second. */
+    readonly rates: Pick<Traffic, 'published' | 'delivered' | 'acked'>;
   };
   readonly exchanges: {
     readonly name: string;

@@ -73,8 +73,7 @@ export class Management {
           },
         );
         rows.push(...page.items);
-        offset +=
-          kind === 'queues' || kind === 'queueTotals' || page.items.length === 0 ? REPORT_ROWS_MAX : page.items.length;
+        offset += kind === 'queues' || page.items.length === 0 ? REPORT_ROWS_MAX : page.items.length;
         total = page.total;
       }
     return rows;

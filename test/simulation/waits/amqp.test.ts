@@ -3,7 +3,6 @@ import anyTest from 'ava';
 import { REPLY_TO } from '../../../actors/amqp/contract.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { AMQP_DOCUMENTS, PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
-import { FORMATS_DOCUMENTS, markerOf } from '../../../src/model/features.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import { decodeMethod, FRAME, PROTOCOL_HEADER } from '../../../src/protocols/amqp/frames.ts';
 import type { Method, MethodName } from '../../../src/protocols/amqp/methods.ts';
@@ -492,7 +491,6 @@ function useVhost(name: string): number[] {
 }
 
 test('a deleted virtual host leaves all its coordinators, and its name works again at any point of that', (t) => {
-  world.write(FORMATS_DOCUMENTS, [markerOf('retiredVhosts').key, true]);
   for (const [index, afterMs] of [0, 3_200, 3_700, 4_200, 6_000].entries()) {
     t.deepEqual(useVhost('preview'), [1, 1, 1, 1]);
     t.regex(storedText(), /"copied"[^}]*"preview"/);

@@ -81,16 +81,11 @@ class UnroutableStats {
 
 async function overview(call: Call, unroutable: UnroutableStats): Promise<unknown> {
   const { broker, session, management } = call;
-  let queues: ReportRows['queueTotals'][] = [];
-  let exchanges = 0;
-  for (const vhost of await call.vhosts()) {
-    const totals = await management.rows(vhost, 'queueTotals');
-    queues = queues.concat(totals);
-    exchanges += totals[0]?.exchanges ?? (await management.rows(vhost, 'exchangeNames')).length;
-  }
+  const totals: ReportRows['queueTotals'][] = [];
+  for (const vhost of await call.vhosts()) totals.push(...(await management.rows(vhost, 'queueTotals')));
   const connections = await countAmqpConnections(broker, session);
   const nodes = session.may('describe', CLUSTER) ? await readNodes(broker) : [];
-  const { counts, message_stats } = totalsOf(queues);
+  const { counts, message_stats } = totalsOf(totals);
   const view = {
     ...versionsOf(broker),
     management_version: RABBITMQ_VERSION,
@@ -111,9 +106,9 @@ async function overview(call: Call, unroutable: UnroutableStats): Promise<unknow
     queue_totals: counts,
     object_totals: {
       ...connections,
-      consumers: sum(queues.map(({ consumers }) => consumers)),
-      exchanges,
-      queues: sum(queues.map(({ queues = 1 }) => queues)),
+      consumers: sum(totals.map(({ consumers }) => consumers)),
+      exchanges: sum(totals.map(({ exchanges }) => exchanges)),
+      queues: sum(totals.map(({ queues }) => queues)),
     },
     listeners: nodes.flatMap(({ status }) => (status ? listenersOf(status) : [])),
     contexts: [],

@@ -11,18 +11,17 @@ export const nodeName = (node: number): string => `callboard@node${node}`;
 export const withRate = (name: string, count: number, rate = 0) => ({ [name]: count, [`${name}_details`]: { rate } });
 
 /** The counts of one queue, or the sums of several. */
-export function totalsOf(queues: readonly ReportRows['queueTotals'][]) {
+export function totalsOf(queues: readonly ReportRows['queues' | 'queueTotals'][]) {
   const [ready, unacked] = [sum(queues.map((queue) => queue.ready)), sum(queues.map((queue) => queue.unacked))];
-  const rateOf = (kind: keyof Traffic): number => sum(queues.map(({ rates }) => rates[kind] ?? 0));
+  const rateOf = (kind: keyof Traffic): number => sum(queues.map(({ rates }) => rates[kind]));
   const stat = (name: string, kind: keyof Traffic) =>
-    withRate(name, sum(queues.map(({ totals }) => totals[kind] ?? 0)), rateOf(kind));
+    withRate(name, sum(queues.map(({ totals }) => totals[kind])), rateOf(kind));
   const consumed = (of: 'totals' | 'rates'): number =>
     Math.max(
       0,
       sum(
         queues.map(
-          ({ [of]: { delivered, consumedNoAck = 0, got = 0, gotNoAck = 0 } }) =>
-            delivered - consumedNoAck - got - gotNoAck,
+          ({ [of]: { delivered, consumedNoAck, got, gotNoAck } }) => delivered - consumedNoAck - got - gotNoAck,
         ),
       ),
     );
@@ -81,7 +80,7 @@ export const exchangeView = (vhost: string, row: ReportRows['exchanges']) => ({
 export function queueView(vhost: string, row: ReportRows['queues']) {
   const { counts, message_stats } = totalsOf([row]);
   const node = nodeName(row.node);
-  const bytes = row.readyBytes + (row.unackedBytes ?? 0);
+  const bytes = row.readyBytes + row.unackedBytes;
   const utilisation = row.consumers === 0 ? 0 : row.utilisation;
   const { members = [row.node], online = members } = row;
   return {
@@ -94,7 +93,7 @@ export function queueView(vhost: string, row: ReportRows['queues']) {
     message_bytes_unacknowledged: row.unackedBytes,
     message_bytes_persistent: row.durable ? bytes : 0,
     messages_persistent: row.durable ? row.ready + row.unacked : 0,
-    memory: row.memoryBytes && Math.round(row.memoryBytes),
+    memory: Math.round(row.memoryBytes),
     consumer_utilisation: utilisation,
     consumer_capacity: utilisation,
     single_active_consumer_tag: row.activeTag ?? null,
