@@ -6,7 +6,6 @@
 import type { Address, Down, Message } from '../../runtime/actor.ts';
 import { LOGIN_FRAME_BYTES_MAX, originOf, type Principal, type Security } from '../../src/model/access.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { DisconnectReason } from '../../src/model/mqtt/events.ts';
@@ -44,7 +43,6 @@ import {
   type LinkCommand,
   type SessionPush,
   type SubscribeCommand,
-  type SubscriptionChange,
   type WillAction,
 } from './contract.ts';
 import { credentialsOf, grantedExpiry, type Negotiated, negotiate } from './handshake.ts';
@@ -73,7 +71,6 @@ interface Session {
   readonly pingMs: number;
   readonly endsWithConnection: boolean;
   readonly isBridge: boolean;
-  readonly takesChanges: boolean;
 }
 
 export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
@@ -221,10 +218,6 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
 
   get rightsVersion(): number {
     return (this.#session as Session).policy.rightsVersion;
-  }
-
-  get mayMix(): boolean {
-    return supports(this.#link.services.metadata.cluster, 'sharedWrites');
   }
 
   deny(name: string, { topic }: NewMessage): Fault | null {
@@ -443,7 +436,6 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       pingMs: idleMs / 6,
       endsWithConnection: command.sessionExpiry === 0,
       isBridge,
-      takesChanges: session.takesChanges === true,
     };
     if (command.will !== null) this.#will = 'publish';
     this.#link.publishedBytes += command.will?.payload.length ?? 0;
@@ -499,7 +491,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
       }
       case 'unsubscribe': {
         const filters = packet.filters.map((filter) => policy.filter(filter));
-        this.#change({ op: 'unsubscribe', packetId: packet.packetId, filters }, size);
+        this.#pipeline.addChange({ op: 'unsubscribe', packetId: packet.packetId, filters }, size);
         break;
       }
       case 'pingreq':
@@ -519,12 +511,7 @@ export class MqttConnection implements PushHandler, PipelineOwner, LinkOwner {
           parseFilter(filter)?.filter ?? filter,
           fault('ACCESS_DENIED', `user ${this.user} may not subscribe to ${quoteShort(filter)}`),
         );
-    this.#change(command, size);
-  }
-
-  #change(change: SubscriptionChange, size: number): void {
-    if (this.#session?.takesChanges) this.#pipeline.addChange(change, size);
-    else this.#pipeline.addCommand(change, size);
+    this.#pipeline.addChange(command, size);
   }
 
   /** PINGRESP keeps its turn, unless a failover or a slow disk would make the client give up the connection. */

@@ -41,8 +41,8 @@ export const OUTPUT_WINDOW_BYTES = 128 * 1024;
 export interface ConnectCommand {
   readonly op: 'connect';
   readonly clientId: string;
-  /** The client has chosen its id, and needs the right to it. Absent in earlier releases. */
-  readonly isIdChosen?: boolean;
+  /** The client has chosen its id, and needs the right to it. */
+  readonly isIdChosen: boolean;
   /** The version of the rules under which the connection has checked it. */
   readonly rightsVersion?: number;
   readonly principal: Principal;
@@ -51,8 +51,8 @@ export interface ConnectCommand {
   /** Seconds. */
   readonly sessionExpiry: number;
   readonly will: ApplicationMessage | null;
-  /** For presence events; absent in earlier releases. Seconds, and 0 if there is none. */
-  readonly keepAlive?: number;
+  /** For presence events. Seconds, and 0 if there is none. */
+  readonly keepAlive: number;
   /** As the client sent it. Without authentication, the principal does not have it. */
   readonly username?: string;
   /** The client's limits on what it receives. */
@@ -67,10 +67,10 @@ export interface Connected {
   readonly persistent: boolean;
   readonly hasNoLocal: boolean;
   readonly mappings: readonly Mapping[];
-  /** The first publish to each of these topics must follow a `handover`. Absent in earlier releases. */
-  readonly unsettled?: readonly TopicId[];
-  /** Whether the coordinator knows the command `changes`. Absent in earlier releases. */
-  readonly takesChanges?: boolean;
+  /** The first publish to each of these topics must follow a `handover`. */
+  readonly unsettled: readonly TopicId[];
+  /** Only 0.6.0 reads it. */
+  readonly takesChanges: true;
   /** Identifies the connection in a `resume`. Absent unless the session survives a failover. */
   readonly resumeId?: number | undefined;
 }
@@ -86,8 +86,7 @@ export interface ResumeCommand {
   readonly lastPacketId: number;
   /** As in `progress`. They come first, so that their messages are not sent again. */
   readonly acks: readonly number[];
-  /** Absent in earlier releases. */
-  readonly history?: LinkHistory;
+  readonly history: LinkHistory;
 }
 
 /**
@@ -133,10 +132,7 @@ export const RETAINED_SCOPE = '$retained';
 /** A mapping's prefix follows this in the scope of its withheld retained messages. Part of the storage format. */
 export const WITHHELD_SCOPE = `${RETAINED_SCOPE}/`;
 
-/**
- * Asks for room in a user's share before retained messages are published. It has the form of a query without filters,
- * so a coordinator of an earlier release answers it and refuses nothing. → {@link Claimed}
- */
+/** Asks for room in a user's share before retained messages are published. → {@link Claimed} */
 export interface ClaimCommand {
   readonly op: 'retained';
   readonly filters: readonly [];
@@ -202,7 +198,7 @@ export interface ExactlyOnceStep {
   readonly message: NewMessage | null;
   /**
    * A refused PUBLISH, without its message. The outcome is that of a PUBREL, so it tells whether the message was stored
-   * before. Only a coordinator of an earlier release also releases the id.
+   * before.
    */
   readonly isRefused?: boolean;
   /** A message of QoS 0 or 1, which takes this path to keep its place among the others. QoS 0 has the packet id 0. */
@@ -216,7 +212,6 @@ export type ExactlyOnceOutcome = number | Fault;
 export const ACK = { puback: 0x1_0000, pubrec: 0x2_0000, pubcomp: 0x3_0000, refused: 0x4_0000 } as const;
 
 export type LinkCommand =
-  | SubscriptionChange
   /** Pipelined packets, which share a commit. */
   | { readonly op: 'changes'; readonly changes: SubscriptionChange[] }
   /** → an {@link ExactlyOnceOutcome} per step. */
@@ -224,8 +219,8 @@ export type LinkCommand =
       readonly op: 'exactlyOnce';
       readonly steps: readonly ExactlyOnceStep[];
       readonly origin?: RecordOrigin;
-      /** Of the connection's check of the messages. Absent in earlier releases. */
-      readonly rightsVersion?: number;
+      /** Of the connection's check of the messages. */
+      readonly rightsVersion: number;
     }
   /** Reports the client's acknowledgements, and returns `writtenBytes` to the output window. */
   | {
@@ -250,8 +245,7 @@ export interface DisconnectCommand {
   readonly will: WillAction;
   readonly sessionExpiry: number | null;
   readonly isDraining?: boolean;
-  /** Absent in earlier releases. */
-  readonly reason?: DisconnectReason;
+  readonly reason: DisconnectReason;
 }
 
 /** `postpone`: the broker ended the connection, so the client gets time to reconnect first. */
@@ -265,11 +259,11 @@ export type SessionPush =
       /** Further pieces, so that payloads need not be copied. Only within a node. */
       readonly rest?: readonly Uint8Array[] | undefined;
       readonly messages: number;
-      /** How many are SUBACK or UNSUBACK, and the last packet id that was assigned. Absent in earlier releases. */
-      readonly acknowledged?: number;
-      readonly lastPacketId?: number;
-      /** How many have QoS 1 and a new packet id. Absent in earlier releases. */
-      readonly started?: number;
+      /** How many are SUBACK or UNSUBACK, and the last packet id that was assigned. */
+      readonly acknowledged: number;
+      readonly lastPacketId: number;
+      /** How many have QoS 1 and a new packet id. */
+      readonly started: number;
     }
   | { readonly type: 'mqttMappings'; readonly mappings: readonly Mapping[] }
   | { readonly type: 'mqttClose'; readonly reason: number; readonly text: string };

@@ -17,7 +17,7 @@ import { decodeUtf8 } from '../../src/protocols/mqtt/wire.ts';
 import type { ConnectCommand } from './contract.ts';
 
 export interface Negotiated {
-  readonly command: Omit<ConnectCommand, 'principal'>;
+  readonly command: Omit<ConnectCommand, 'principal' | 'isIdChosen'>;
   readonly username: string;
   readonly isBridge: boolean;
   /** The client is a bridge of another Callboard, which needs this cluster's id to prevent loops. */

@@ -32,8 +32,6 @@ export interface PipelineOwner {
   readonly client: string;
   /** Messages that have waited while this changed are checked again with `deny`. */
   readonly rightsVersion: number;
-  /** Whether the coordinator takes messages of every QoS, and provisional subscriptions. */
-  readonly mayMix: boolean;
   deny(name: string, message: NewMessage): Fault | null;
   publish(messages: readonly NewMessage[], receiver: PublishReceiver): void;
   relay(messages: readonly NewMessage[], followsLog: boolean, done: () => void): void;
@@ -217,7 +215,7 @@ export class Pipeline {
   #passChanges(last: Stage, kind: 'publish' | 'exactlyOnce', entry: Entry): Stage | null {
     const { previous: stage, openChanges: changes } = last;
     const earlier = stage?.previous?.openChanges;
-    if (!stage || !changes || !earlier || !this.#owner.mayMix) return null;
+    if (!stage || !changes || !earlier) return null;
     // A single such subscription costs one write, and keeps its exact place among the packets.
     const earlierMessages = stage.previous?.previous?.entries.slice(-RECENT_MESSAGES) ?? [];
     if (!affects(earlier[0] as SubscriptionChange, earlierMessages)) return null;
@@ -232,7 +230,7 @@ export class Pipeline {
   #takes(stage: Stage, kind: 'publish' | 'exactlyOnce'): boolean {
     if (stage.state !== 'waiting' || stage.bytes >= STAGE_BYTES_MAX) return false;
     if (stage.kind === kind) return true;
-    return stage.hasMessages && this.#owner.mayMix && this.needsSession;
+    return stage.hasMessages && this.needsSession;
   }
 
   /** A hub may publish between its SUBSCRIBEs, so a change passes the waiting messages that it does not match. */

@@ -1,6 +1,5 @@
 /** The inbound messages of one connection: topic aliases, partitions, QoS 2 packet ids, and the acknowledgements owed. */
 
-import { supports } from '../../src/model/features.ts';
 import type { PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
@@ -66,7 +65,7 @@ export class Publisher {
     this.#pipeline = pipeline;
     this.#metadata = metadata;
     this.#version = version;
-    this.#unsettled = unsettled?.length ? new Set(unsettled) : null;
+    this.#unsettled = unsettled.length > 0 ? new Set(unsettled) : null;
     this.#qos2Work = persistent ? 'exactlyOnce' : 'publish';
   }
 
@@ -117,9 +116,7 @@ export class Publisher {
     if (this.#options.qos0 === 'log' || isMapped || delayMs > 0) return undefined;
     if (now !== this.#relaysAt) {
       this.#relaysAt = now;
-      this.#relays =
-        supports(this.#metadata.cluster, 'mqttCoordination') &&
-        !this.#plugins?.interceptCall(this.#options.topic, true);
+      this.#relays = !this.#plugins?.interceptCall(this.#options.topic, true);
     }
     const path = qos === 0 && this.#relays ? 'relay' : 'log';
     const previous = retain ? this.#retainedVia : path;
@@ -151,7 +148,7 @@ export class Publisher {
     const partitions = this.#options.firstPartitionOnly ? 1 : (this.#metadata.topic(topic)?.partitions.length ?? 1);
     if (partitions !== this.#partitions) {
       this.#partitions = partitions;
-      this.#ownPartition = partitionOfClient(this.#policy.client, partitions, this.#metadata);
+      this.#ownPartition = partitionOfClient(this.#policy.client, partitions);
     }
     this.#isBehind = this.#pipeline.fences >= FENCES_MAX || (this.#isBehind && !this.#pipeline.idle);
     const partition = retain || this.#isBehind ? RETAINED_PARTITION : this.#ownPartition;

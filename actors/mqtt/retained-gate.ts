@@ -4,7 +4,6 @@
  */
 import type { Allowance } from '../../src/model/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
-import { supports } from '../../src/model/features.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { ask, askPatiently } from './asking.ts';
@@ -86,7 +85,6 @@ export class RetainedGate {
 
   /** Goes by the store's last answer, so that a publish does not wait for the next. The store has a reserve for that. */
   #hasRoom(link: PushConnection, retainedMax: number): boolean {
-    if (!supports(link.services.metadata.cluster, 'spilling')) return true;
     if (this.#claimsAll || retainedMax < CLAIMED_BELOW_NAMES) return false;
     const now = link.context.monotonic();
     if (now >= this.#refreshAt) {

@@ -107,7 +107,7 @@ export class SessionLink {
   /** Call for the packets that go to the socket. */
   forwarded(
     bytes: number,
-    { lastPacketId = 0, acknowledged = 0, started = 0 }: SessionPush & { readonly type: 'mqttPackets' },
+    { lastPacketId, acknowledged, started }: SessionPush & { readonly type: 'mqttPackets' },
   ): void {
     this.#unreportedBytes += bytes;
     this.#lastPacketId = lastPacketId;

@@ -382,8 +382,6 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
     if (!session?.link || (session.link.packetSender.isSuspended && command.op !== 'disconnect'))
       this.#refuseUnlinked(respond);
     else if (command.op === 'changes') this.#subscriptions.change(session, session.link, command.changes, respond);
-    else if (command.op === 'subscribe' || command.op === 'unsubscribe')
-      this.#subscriptions.change(session, session.link, [command], respond);
     else if (command.op === 'progress') {
       if (command.denied) this.#presence.dropped(session, 'publish_denied', command.denied.topic, command.denied.count);
       if (command.discardsWill) this.#wills.disconnected(session.client, 'discard', session.expiry);
@@ -394,12 +392,7 @@ export class MqttExtension implements QueueExtension<MqttRecord, Command> {
       respond(ok(null));
     } else {
       if (command.isDraining) this.#handover.hold(from.name, session.client);
-      this.#lifecycle.disconnect(
-        session,
-        command.will,
-        command.reason ?? 'tcp_closed',
-        command.sessionExpiry ?? session.expiry,
-      );
+      this.#lifecycle.disconnect(session, command.will, command.reason, command.sessionExpiry ?? session.expiry);
       respond(ok(null));
     }
   }

@@ -52,8 +52,8 @@ export type GroupCommand = {
   | { readonly op: 'paced' }
   /** Ends the poll. The owner keeps its messages. */
   | { readonly op: 'recall'; readonly owner: string }
-  /** Ends the poll, and returns the owner's messages to the queue. Earlier releases do not tell which were `sent`. */
-  | { readonly op: 'release'; readonly owner: string; readonly sent?: Sent }
+  /** Ends the poll, and returns the owner's messages to the queue. */
+  | { readonly op: 'release'; readonly owner: string; readonly sent: Sent }
   /** QoS 0 messages that a member could not take. They have no lease that `release` would end. */
   | { readonly op: 'return'; readonly messages: readonly Outgoing[] }
 );
@@ -223,7 +223,7 @@ export class Groups {
         break;
       }
       case 'release':
-        if (group !== undefined && command.sent !== undefined) noteSent(group, command.owner, command.sent);
+        if (group !== undefined) noteSent(group, command.owner, command.sent);
         if (group !== undefined) release(group, command.owner);
         if (group?.pollers.size === 0) this.#environment.limit(group.queue, false);
         break;

@@ -12,7 +12,6 @@
 import type { Address } from '../../../runtime/actor.ts';
 import type { Refused } from '../../../runtime/ask.ts';
 import { FilterSummary } from '../../../src/core/routing/filter-summary.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { CREDIT_BYTES } from '../../messaging/credit.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
@@ -78,9 +77,9 @@ export class Interest implements Selector {
   }
 
   select(log: PartitionId, offset: number): 'loading' | 'end' | number {
-    const { host, metadata } = this.#environment;
+    const { host } = this.#environment;
     const prefix = this.#sources.prefixTextOf(host.topics.ownerOf(log)?.topic.id as TopicId);
-    if (prefix === undefined || !supports(metadata.cluster, 'selections')) return EVERYTHING;
+    if (prefix === undefined) return EVERYTHING;
     const line = this.#lineOf(log);
     if (offset < line.resumesAt) return offset < line.first ? line.first : line.resumesAt;
     if (line.pausedUntil > 0 && host.context.monotonic() < line.pausedUntil) return EVERYTHING;

@@ -3,7 +3,6 @@
 import type { Address } from '../../../runtime/actor.ts';
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { DisconnectReason } from '../../../src/model/mqtt/events.ts';
 import { isSystemName, OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
@@ -113,13 +112,8 @@ export class Lifecycle {
   }
 
   *handOver(): Generator<LinkNote | UnsentNote> {
-    for (const { client, link, peer } of this.connected.values()) {
+    for (const { client, link } of this.connected.values()) {
       const { packetSender, feed } = link as Link;
-      // A session from before the cluster was upgraded cannot be resumed.
-      if (!peer?.id) {
-        packetSender.close();
-        continue;
-      }
       const shared = packetSender.feeds.filter((one) => one instanceof SharedFeed).map((one) => one.handOver());
       yield { client, outbox: packetSender.handOver(), repeatsBelow: feed.repeatsBelow, shared };
       for (const unsent of inNotes(feed.handOver())) yield { client, unsent };
@@ -177,7 +171,7 @@ export class Lifecycle {
 
   /** The event waits as the will does, because the sessions of its subscribers may be moving off the same failed node. */
   connectionLost(session: Session): void {
-    if (!this.#isResumable || !session.peer?.id) {
+    if (!this.#isResumable) {
       this.disconnect(session, 'postpone', 'node_down');
       return;
     }
@@ -206,8 +200,7 @@ export class Lifecycle {
   }
 
   get #isResumable(): boolean {
-    const { metadata } = this.#environment;
-    return metadata.clustered && supports(metadata.cluster, 'mqttCoordination');
+    return this.#environment.metadata.clustered;
   }
 
   #resume(
@@ -216,7 +209,7 @@ export class Lifecycle {
     respond: Respond<Resumed>,
   ): void {
     const session = this.#store.sessions.get(connect.clientId);
-    if (session?.peer?.id === id && history && session.link?.packetSender.agreesWith(history)) {
+    if (session?.peer?.id === id && session.link?.packetSender.agreesWith(history)) {
       respond(ok({ mappings: this.#sources.confirmedMappings }));
       session.link.packetSender.proceed(history, acks);
       return;
@@ -234,7 +227,7 @@ export class Lifecycle {
     inflight.lastId ||= lastPacketId;
     const link = this.#link(session, connect, from);
     this.#expectRepeats(session, link);
-    if (history) link.packetSender.expectStrays(history);
+    link.packetSender.expectStrays(history);
     this.#start(session, link, () => respond(ok({ mappings: this.#sources.confirmedMappings })));
     link.packetSender.progress(acks, 0);
   }
@@ -297,7 +290,7 @@ export class Lifecycle {
 
   #attach(command: ConnectCommand, from: Address, respond: Respond<Connected>): void {
     const { host, security, totals, now } = this.#environment;
-    const { clientId, sessionExpiry: expiry, principal, version, cleanStart, keepAlive = 0 } = command;
+    const { clientId, sessionExpiry: expiry, principal, version, cleanStart, keepAlive } = command;
     const resumed = this.#takeOver(command, from);
     const isResumable = this.#isResumable;
     const session =

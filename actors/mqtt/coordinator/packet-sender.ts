@@ -353,7 +353,7 @@ export class PacketSender {
     if (this.encoder.output.length === 0 || this.isSuspended) return;
     const { output } = this.encoder;
     const { length } = output;
-    // On their way to another node the packets are copied anyway, and an earlier release expects them in one piece.
+    // On their way to another node the packets are copied anyway.
     const views = this.address.node === this.#environment.host.context.node ? output.takeViews() : [output.take()];
     this.#windowBytes -= length;
     const push: SessionPush = {

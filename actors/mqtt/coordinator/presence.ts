@@ -3,7 +3,6 @@
  * `mqtt.eventsTopic`. A client has one coordinator, so its events keep their order wherever it connects.
  */
 
-import { supports } from '../../../src/model/features.ts';
 import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { type DropReason, jsonOf, type MqttEvent, type MqttEventDetail } from '../../../src/model/mqtt/events.ts';
@@ -114,14 +113,13 @@ export class Presence {
   }
 
   #announce(): void {
-    const { host, services, metadata } = this.#environment;
+    const { host, services } = this.#environment;
     const all = this.#unannounced;
     this.#unannounced = [];
     for (let at = 0; at < all.length; at += EVENTS_PER_MESSAGE) {
       const events = all.slice(at, at + EVENTS_PER_MESSAGE);
       services.plugins?.emit(host.context, ...events);
-      if (supports(metadata.cluster, 'mqttCoordination'))
-        host.context.send(relayAddress(host.context.node, host.context.shard), { type: 'mqttEvents', events });
+      host.context.send(relayAddress(host.context.node, host.context.shard), { type: 'mqttEvents', events });
     }
   }
 

@@ -57,7 +57,7 @@ const subscriptionsOf = ({ matcher }: SessionStore, session: Session) => [
 
 export function listSessions(
   store: SessionStore,
-  { state, search = '', users, sort, after, afterQueued = 0, limit }: MqttQuery & { readonly op: 'list' },
+  { state, search, users, sort, after, afterQueued = 0, limit }: MqttQuery & { readonly op: 'list' },
 ): SessionPage {
   const wanted = search.toLowerCase();
   const has = (text = ''): boolean => text.toLowerCase().includes(wanted);

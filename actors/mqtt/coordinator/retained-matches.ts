@@ -12,7 +12,7 @@ import { VarintReader, varintBytes, writeVarint } from '../../../src/model/varin
 export interface RetainedQuery {
   readonly op: 'retained';
   readonly filters: readonly string[];
-  /** Absent in earlier releases, which expect `matches`. */
+  /** Only 0.6.0 reads it. */
   readonly takesRuns?: true;
 }
 
@@ -24,21 +24,16 @@ export type UnsavedMatch = readonly [
   payload: Uint8Array,
   headers: readonly RecordHeader[],
 ];
-type Match = readonly [filter: number, qos: number, topic: TopicId, log: PartitionId, offset: number];
 
 export interface RetainedMatches {
-  readonly runs?: readonly Run[];
+  readonly runs: readonly Run[];
   /** The matches that are not saved yet. */
-  readonly unsaved?: readonly UnsavedMatch[];
+  readonly unsaved: readonly UnsavedMatch[];
   /** The filters that were not searched, because the answer was full. */
-  readonly refused?: readonly number[];
-  /** In place of `runs`, to and from earlier releases. */
-  readonly matches?: readonly Match[];
+  readonly refused: readonly number[];
   /** The matches reflect each source partition below this offset. Newer values are left out. */
   readonly ends: readonly (readonly [log: PartitionId, offset: number])[];
 }
-
-const LEGACY_MATCHES_MAX = 250_000;
 
 function runOf(filter: number, topic: TopicId, log: PartitionId, unsorted: Float64Array): Run {
   const steps = unsorted.sort();
@@ -80,17 +75,4 @@ export function forEachMatch([, , , count, codes]: Run, visit: (offset: number, 
     code += reader.varlong();
     visit(Math.floor(code / 4), code % 4);
   }
-}
-
-export const runsOf = ({ runs, matches = [] }: RetainedMatches): readonly Run[] =>
-  runs ??
-  matches.map(([filter, qos, topic, log, offset]) => runOf(filter, topic, log, Float64Array.of(4 * offset + qos)));
-
-export function legacyMatchesOf(runs: readonly Run[]): Match[] {
-  const matches: Match[] = [];
-  for (const run of runs)
-    forEachMatch(run, (offset, qos) => {
-      if (matches.length < LEGACY_MATCHES_MAX) matches.push([run[0], qos, run[1], run[2], offset]);
-    });
-  return matches;
 }

@@ -11,7 +11,6 @@ import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../
 import { appOfTopic } from '../../../src/model/app.ts';
 import type { TopicSizes } from '../../../src/model/app-storage.ts';
 import { type Fault, ok } from '../../../src/model/faults.ts';
-import { FEATURES, isInUse, supports } from '../../../src/model/features.ts';
 import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -36,7 +35,6 @@ import {
 } from '../contract.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import {
-  legacyMatchesOf,
   type RetainedMatches,
   type RetainedQuery,
   type Run,
@@ -50,12 +48,10 @@ import { RETAINED_QUEUE, type Sources } from './sources.ts';
 import { type Unsaved, UnsavedRetained } from './unsaved-retained.ts';
 import { WithheldRetained } from './withheld-retained.ts';
 
-/** A smaller store is snapshotted in the form that earlier releases read. */
-const PACKED_FROM = 100_000;
 export type RetainedRecord =
   | ({ readonly type: 'retained' } & Retained)
   | { readonly type: 'retainedDeleted'; readonly name: string }
-  /** Only in the snapshot of a large store. */
+  /** Only in snapshots. */
   | ({ readonly type: 'retainedBlock' } & PackedEntries);
 
 interface Found {
@@ -147,11 +143,7 @@ export class RetainedStore implements Consumer {
   }
 
   *snapshot(): Generator<RetainedRecord> {
-    const isPacked = this.size >= PACKED_FROM && isInUse(this.#environment.metadata.documents, FEATURES.packedRetained);
-    for (const block of this.#index.packed()) {
-      if (isPacked) yield { type: 'retainedBlock', ...block };
-      else yield* unpack(block).map(recordOf);
-    }
+    for (const block of this.#index.packed()) yield { type: 'retainedBlock', ...block };
   }
 
   start(): Fault | null {
@@ -175,23 +167,16 @@ export class RetainedStore implements Consumer {
     return name === undefined ? this.#queue : this.#withheld?.queueFor(name, topic);
   }
 
-  query({ filters, takesRuns }: RetainedQuery, respond: Respond<RetainedMatches>, isRepeated = false): void {
+  query(query: RetainedQuery, respond: Respond<RetainedMatches>, isRepeated = false): void {
     const { host } = this.#environment;
     host.barrier((failure) => {
       if (failure !== null) return respond(refusal(failure));
       const ends = new Map(this.#sources.position);
       const answer = ({ isComplete, ...found }: Found): void => {
-        if (isComplete || isRepeated)
-          respond(
-            ok({
-              ...(takesRuns ? found : { matches: legacyMatchesOf(found.runs) }),
-              ends: [...ends],
-              ...this.#shortage,
-            }),
-          );
-        else this.#queryOnceSaved({ op: 'retained', filters, ...(takesRuns && { takesRuns }) }, respond);
+        if (isComplete || isRepeated) respond(ok({ ...found, ends: [...ends], ...this.#shortage }));
+        else this.#queryOnceSaved(query, respond);
       };
-      this.#afterBacklog(() => this.#searches.run(() => this.#match(filters, ends, answer)));
+      this.#afterBacklog(() => this.#searches.run(() => this.#match(query.filters, ends, answer)));
     });
   }
 
@@ -292,11 +277,10 @@ export class RetainedStore implements Consumer {
     else this.#environment.host.barrier(() => this.#afterBacklog(retry));
   }
 
-  /** A successor of an earlier release would fail on a claim without an allowance. */
   get #shortage(): Pick<Claimed, 'wantsClaims'> {
-    const { host, metadata } = this.#environment;
+    const { host } = this.#environment;
     const isShort = host.budget.freeBytes < CLAIMED_BELOW_BYTES || this.#shares.room < CLAIMED_BELOW_NAMES;
-    return isShort && supports(metadata.cluster, 'spilling') ? { wantsClaims: true } : {};
+    return isShort ? { wantsClaims: true } : {};
   }
 
   #afterBacklog(answer: () => void): void {
@@ -421,7 +405,6 @@ export class RetainedStore implements Consumer {
     // A change of the queue between two records would put a checkpoint between them.
     for (const { delivery } of this.#pending.slice(0, count)) this.#queue?.remove(delivery.position);
     this.#processed += count;
-    if (this.size >= PACKED_FROM) this.#environment.host.features.enable('packedRetained');
     this.#pending = this.#pending.slice(count);
     this.credit.messages = this.#pending.length === 0 ? 1_000 : 0;
     this.credit.bytes = MIB;

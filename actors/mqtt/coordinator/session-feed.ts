@@ -72,7 +72,7 @@ export class SessionFeed implements Feed, Consumer {
 
   /**
    * Checked per delivery, because rights may have changed since the message was queued or the client subscribed.
-   * @param topic the topic that holds the record. A coordinator of an earlier release does not tell.
+   * @param topic the topic that holds the record. If it is unknown, the mappings decide.
    */
   mayRead(name: string, topic: TopicId | undefined, headers: readonly RecordHeader[]): boolean {
     if (name === this.#allowed && topic === this.#allowedTopic && topic !== this.#sources.retainedTopic) return true;

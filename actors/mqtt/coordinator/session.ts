@@ -99,7 +99,6 @@ type SessionChange =
       readonly reader?: Principal;
     }
   | { readonly type: 'sessionEnded' }
-  /** Earlier releases skip it. */
   | ({ readonly type: 'superseded'; readonly names: readonly string[] } & Omit<Superseded, 'names'>)
   | { readonly type: 'subscribed' | 'groupSubscribed'; readonly subscriptions: readonly PackedSubscription[] }
   | { readonly type: 'unsubscribed' | 'groupUnsubscribed'; readonly filter: string }

@@ -2,7 +2,6 @@
 
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
 import type { Subscription } from '../../../src/core/routing/subscription-table.ts';
-import { supports } from '../../../src/model/features.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../../src/model/queue.ts';
 import type { Qos } from '../../../src/protocols/mqtt/packets.ts';
@@ -100,7 +99,7 @@ export class SharedFeed implements Feed {
 
   /** The actor that has ended may not have had the group. A poll that is under way would show that. */
   coordinatorEnded(): void {
-    if (!this.#isPolling && supports(this.#environment.metadata.cluster, 'handOver')) this.rejoin();
+    if (!this.#isPolling) this.rejoin();
   }
 
   /** The member's deliveries wait for its fetch quota. */
@@ -134,7 +133,7 @@ export class SharedFeed implements Feed {
     const holder = mqttOrigin(this.#session.client, user, address);
     this.#ask<Outgoing[]>({ op: 'poll', group, owner: this.#owner, holder, messages: quota, bytes: room }, (result) => {
       if (result.ok) this.#polled(result.value);
-      else if (result.fault.moved && supports(this.#environment.metadata.cluster, 'handOver')) this.rejoin();
+      else if (result.fault.moved) this.rejoin();
       else if (!this.#isClosed) this.#failOver();
     });
   }

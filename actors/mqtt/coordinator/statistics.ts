@@ -1,6 +1,5 @@
 /** One coordinator's part of the `$SYS/broker` values. */
 
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { LOAD_MINUTES, type MqttStatistics, type MqttTotals } from '../../../src/model/mqtt/reports.ts';
 import type { TallyCommand } from '../contract.ts';
@@ -29,7 +28,7 @@ export class Statistics {
 
   /** Updates the loads, which are moving averages of the rates per minute, as in Mosquitto. */
   sample(): void {
-    const { host, totals, metadata } = this.#environment;
+    const { host, totals } = this.#environment;
     const minutes = (host.context.monotonic() - this.#sampledAt) / 60_000;
     for (const name of Object.keys(totals) as (keyof MqttTotals)[]) {
       const rate = (totals[name] - this.#sampled[name]) / minutes;
@@ -40,7 +39,7 @@ export class Statistics {
     this.#sampled = { ...totals };
     this.#sampledAt = host.context.monotonic();
     const connected = this.#connected.size;
-    if (connected + this.#told > 0 && supports(metadata.cluster, 'mqttCoordination'))
+    if (connected + this.#told > 0)
       this.#environment.ask(RETAINED_COORDINATOR, { op: 'tally', log: host.log, connected } satisfies TallyCommand);
     this.#told = connected;
   }

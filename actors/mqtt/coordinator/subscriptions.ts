@@ -14,7 +14,6 @@ import {
   subscriptionBytesMax,
 } from '../../../src/core/routing/subscription-table.ts';
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
@@ -32,7 +31,7 @@ import { type GroupCommand, SHARED_QOS_MAX } from './groups.ts';
 import type { Interest } from './interest.ts';
 import { detached, type Outgoing, volatileOf } from './packet-sender.ts';
 import type { Presence } from './presence.ts';
-import { forEachMatch, type RetainedMatches, type RetainedQuery, type Run, runsOf } from './retained-matches.ts';
+import { forEachMatch, type RetainedMatches, type RetainedQuery, type Run } from './retained-matches.ts';
 import type { Link, Session, SessionStore } from './session.ts';
 import { SharedFeed } from './shared-feed.ts';
 import type { Sources } from './sources.ts';
@@ -70,7 +69,7 @@ interface Attempt {
   readonly updates: Map<string, Update>;
 }
 
-const NO_MATCHES: RetainedMatches = { ends: [] };
+const NO_MATCHES: RetainedMatches = { runs: [], unsaved: [], refused: [], ends: [] };
 const DISCONNECTED = fault('UNAVAILABLE', 'the connection has lost its session');
 /** Other protocols can give the store a backlog at any rate. This is a little less than a connection waits. */
 const QUERY_MS_MAX = 25_000;
@@ -78,8 +77,7 @@ const QUERY_MS_MAX = 25_000;
 const isOwn = ({ kind, reason }: Item): boolean => kind !== 'shared' && !isFailure(reason);
 const wantsRetained = (item: Item): boolean =>
   isOwn(item) && (item.options & (item.isNew ? OPTION.noRetained : OPTION.noRetained | OPTION.retainedIfNew)) === 0;
-const hasValues = ({ runs, matches, unsaved }: RetainedMatches): boolean =>
-  [runs, matches, unsaved].some((values) => values?.length);
+const hasValues = ({ runs, unsaved }: RetainedMatches): boolean => runs.length + unsaved.length > 0;
 const idsOf = ({ id }: Item): readonly number[] => (id === 0 ? NO_IDS : [id]);
 
 function itemsMatching(attempt: Attempt, levels: readonly string[]): Item[] {
@@ -402,16 +400,14 @@ export class Subscriptions {
   }
 
   /** Refuses each filter whose retained messages do not fit in memory, because granting it promises all of them. */
-  #fitting({ session, retaining }: Attempt, retained: RetainedMatches): readonly Run[] {
-    const runs = runsOf(retained);
+  #fitting({ session, retaining }: Attempt, { runs, refused }: RetainedMatches): readonly Run[] {
     const counts = new Map<number, number>();
     for (const [index, , , count] of runs) counts.set(index, (counts.get(index) ?? 0) + count);
-    for (const index of retained.refused ?? []) this.#refuse(session, retaining[index] as Item);
+    for (const index of refused) this.#refuse(session, retaining[index] as Item);
     let total = 0;
     for (const [index, count] of counts) {
       // An existing subscription keeps working, because its entries can spill.
-      const isRenewed = !retaining[index]?.isNew && supports(this.#environment.metadata.cluster, 'spilling');
-      if (isRenewed || this.#store.hasRoomFor(session, total + count)) total += count;
+      if (!retaining[index]?.isNew || this.#store.hasRoomFor(session, total + count)) total += count;
       else this.#refuse(session, retaining[index] as Item);
     }
     return runs.filter(([index]) => isOwn(retaining[index] as Item));
@@ -440,7 +436,7 @@ export class Subscriptions {
     }
     // A run has no names. They become known when its messages are read for delivery.
     this.#store.supersede(session, start, loggedEnd, overtaken);
-    for (const [index, name, payload, headers] of retained.unsaved ?? [])
+    for (const [index, name, payload, headers] of retained.unsaved)
       if (!overtaken.has(name))
         send(volatileOf(name, this.#sources.defaultTopic, payload, headers, now), retaining[index] as Item);
     for (const [, update] of updates)

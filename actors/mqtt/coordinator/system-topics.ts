@@ -85,16 +85,14 @@ export class SystemTopics {
     );
   }
 
-  /** A coordinator of an earlier release reports fewer fields. */
-  #valuesOf(parts: readonly Partial<MqttStatistics>[]): Values {
+  #valuesOf(parts: readonly MqttStatistics[]): Values {
     const { services, now } = this.#environment;
-    const sum = (field: Count): number => parts.reduce((total, part) => total + (part[field] ?? 0), 0);
+    const sum = (field: Count): number => parts.reduce((total, part) => total + part[field], 0);
     const load = (field: keyof MqttTotals, index: number): string =>
-      parts.reduce((total, { loads }) => total + (loads?.[field]?.[index] ?? 0), 0).toFixed(2);
+      parts.reduce((total, { loads }) => total + (loads[field]?.[index] ?? 0), 0).toFixed(2);
     const byNode = new Map<string, number>();
     for (const part of parts)
-      for (const [node, count] of Object.entries(part.connected ?? {}))
-        byNode.set(node, (byNode.get(node) ?? 0) + count);
+      for (const [node, count] of Object.entries(part.connected)) byNode.set(node, (byNode.get(node) ?? 0) + count);
     const connected = [...byNode.values()].reduce((total, count) => total + count, 0);
     const own: Values = [
       ['version', `Callboard ${services.facts.version}`],

@@ -232,9 +232,9 @@ export class Wills {
   }
 
   #partitionOf({ client, message }: Will, topic: TopicId): PartitionIndex {
-    const { host, metadata, options } = this.#environment;
+    const { host, options } = this.#environment;
     const partitions = options.firstPartitionOnly ? 1 : (host.topics.get(topic)?.partitions.length ?? 1);
-    return message.retain ? RETAINED_PARTITION : partitionOfClient(client, partitions, metadata);
+    return message.retain ? RETAINED_PARTITION : partitionOfClient(client, partitions);
   }
 
   /** Does not wait for the answer, or the will could overwrite what its client retains after a reconnect. */

@@ -8,7 +8,7 @@
  * wait in its backlog, which spills, and for which retention waits. Leases are not logged, so after a restart the records
  * are judged again in their order.
  *
- * An earlier release ignores the holdings, and so keeps their records without retaining them.
+ * Release 0.6.0 ignores the holdings, and so keeps their records without retaining them.
  */
 import { denyIndirect, denyMapping, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';

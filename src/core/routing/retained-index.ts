@@ -33,7 +33,7 @@ export interface Retained {
 export interface PackedEntries {
   readonly text: string;
   readonly numbers: Uint8Array;
-  /** The `bytes` of each entry as a varint, if any entry has them. Earlier releases ignore it. */
+  /** The `bytes` of each entry as a varint, if any entry has them. */
   readonly sizes?: Uint8Array;
 }
 

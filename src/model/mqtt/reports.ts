@@ -120,8 +120,8 @@ export interface RetainedPage {
 }
 
 export type MqttQuery =
-  /** → {@link SessionPage}. An earlier release sends no `search`. */
-  | ({ readonly op: 'list' } & Omit<SessionSelection, 'search'> & Partial<SessionSelection> & OfUsers)
+  /** → {@link SessionPage} */
+  | ({ readonly op: 'list' } & SessionSelection & OfUsers)
   /** → {@link SessionDetails}, or null. */
   | ({ readonly op: 'describe'; readonly clientId: string } & OfUsers)
   /** → whether there was such a session. */

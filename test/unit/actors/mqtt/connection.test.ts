@@ -44,7 +44,17 @@ test('only the coordinator that accepted the CONNECT can send packets, and none 
     connection.afterTurn();
   };
   const push = (hex: string, from: Address): void =>
-    void connection.receive({ type: 'mqttPackets', packets: Buffer.from(hex, 'hex'), messages: 0 } as Message, from);
+    void connection.receive(
+      {
+        type: 'mqttPackets',
+        packets: Buffer.from(hex, 'hex'),
+        messages: 0,
+        acknowledged: 0,
+        lastPacketId: 0,
+        started: 0,
+      } as Message,
+      from,
+    );
 
   const connect = generate({ cmd: 'connect', clientId: 'device', clean: false, protocolVersion: 4 });
   connection.frame(connect, 0, connection.measure(connect, 0));
@@ -54,7 +64,7 @@ test('only the coordinator that accepted the CONNECT can send packets, and none 
   turn();
   t.deepEqual(written, []);
 
-  const result = { sessionPresent: true, persistent: true, hasNoLocal: false, mappings: [] };
+  const result = { sessionPresent: true, persistent: true, hasNoLocal: false, mappings: [], unsettled: [] };
   pending.shift()?.({ call: 'queueCommand', result });
   push('62020002', former);
   push('62020003', watched[0] as Address);
@@ -92,7 +102,7 @@ test('a PINGRESP waits for an unavailable coordinator for a quarter of the keep-
     connection.afterTurn();
   };
   turn({ cmd: 'connect', clientId: 'device', clean: false, protocolVersion: 4, keepalive: 60 });
-  const result = { sessionPresent: true, persistent: true, hasNoLocal: false, mappings: [] };
+  const result = { sessionPresent: true, persistent: true, hasNoLocal: false, mappings: [], unsettled: [] };
   pending.shift()?.({ call: 'queueCommand', result });
   turn({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['a'] }, { cmd: 'pingreq' });
   t.deepEqual(written, [CONNACK]);

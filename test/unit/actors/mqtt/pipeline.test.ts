@@ -11,7 +11,6 @@ function run(packets: readonly string[]): string[] {
   const pipeline = new Pipeline({
     rightsVersion: 0,
     client: 'client',
-    mayMix: true,
     deny: () => null,
     publish(messages, receiver) {
       work.push(`${messages.length} messages`);
@@ -69,7 +68,6 @@ test('a gate learns without waiting that the store is nearly full, and then clai
   const link = {
     request: (_request: object, done: (reply: object) => void) => answers.push(done),
     context: { monotonic: () => 0 },
-    services: { metadata: { cluster: { featureLevel: Number.POSITIVE_INFINITY } } },
   } as unknown as PushConnection;
   const gate = new RetainedGate();
   let passed = 0;

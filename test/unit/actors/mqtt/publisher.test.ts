@@ -35,7 +35,6 @@ function connect(unsettled: readonly TopicId[] = []) {
   const pipeline: Pipeline = new Pipeline({
     rightsVersion: 0,
     client: 'client',
-    mayMix: true,
     deny: () => null,
     publish(messages, receiver) {
       started.push(messages.map(({ value, partition }) => `${value}@${partition ?? 'key'}`).join(' '));
