@@ -37,7 +37,6 @@ const storageCounters = [
   },
   { name: 'disk_stall_seconds', kind: 'gauge', help: 'How long the journal has been waiting for a write that hangs.' },
   { name: 'pack_bytes', kind: 'counter', help: 'Bytes written to packs.' },
-  { name: 'journal_first_batches', kind: 'counter', help: 'Always 0; kept for existing dashboards.' },
   { name: 'pack_merges', kind: 'counter', help: "Completed merges of a shard's packs into segments." },
   { name: 'packs', kind: 'gauge', help: 'Packs that have yet to be merged.' },
   { name: 'packs_size_bytes', kind: 'gauge', help: 'Size of the packs that have yet to be merged.' },

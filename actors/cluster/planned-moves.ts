@@ -4,7 +4,6 @@ import type { Address, Context } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import type { Answer } from '../../runtime/ask.ts';
 import { lateFault } from '../../runtime/ask.ts';
-import { supports } from '../../src/model/features.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import { type ClusterRecord, type ClusterState, writeQuorum } from '../../src/model/metadata/cluster.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -42,9 +41,8 @@ export class PlannedMoves {
 
   /** All coordinators finish their requests before the first one stops, because they need each other for that. */
   prepare(metadata: Pick<ShardMetadata, 'cluster' | 'documents'>, record: ClusterRecord, then: () => void): void {
-    const logs = supports(metadata.cluster, 'handOver') ? queueLogsInUse(metadata) : [];
     const done = this.#isRepeating ? this.#moves : [];
-    const moves = logs
+    const moves = queueLogsInUse(metadata)
       .filter((log) => !done.some((move) => move.log === log))
       .flatMap((log) => this.#moveOf(metadata.cluster, record, log) ?? []);
     if (moves.length === 0) {

@@ -17,7 +17,6 @@ import { CATALOG_PARTITION, type Offset, type PartitionId } from '../../src/mode
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
-import { requireFormat } from '../messaging/require-format.ts';
 import { type ReserveShare, withReserves } from '../reserves.ts';
 import {
   type JournalRequest,
@@ -63,7 +62,6 @@ class JournalActor implements Actor<Inbox> {
   readonly #file: JournalFile;
   readonly #timer: WriteTimer;
   readonly #wake: FirstDeadline;
-  #hasAskedForFormat = false;
   #isStopping = false;
   /** A batch of the catalog waits to be written. It may be a deletion, so it may use the reserves of a full disk. */
   #hasCatalogBatch = false;
@@ -299,7 +297,6 @@ class JournalActor implements Actor<Inbox> {
       this.#journal?.remind();
       this.#relief?.remind();
       this.#timer.report();
-      this.#hasAskedForFormat = false;
       if (this.#isErasing && this.#journal !== null) this.#erasePacks(this.#journal);
       if (!this.#draining) this.#packs?.remind();
       if (this.#mustNotifyAgain && !this.#draining) this.#notifyAgain();
@@ -343,7 +340,7 @@ class JournalActor implements Actor<Inbox> {
         break;
       case 'syncLater':
         this.#sync.within(effect.ms);
-        if (journal.writesInBulk && !journal.isDense && !this.#hasAskedForFormat) this.#askForDenseFormat();
+        journal.isDense ||= journal.writesInBulk;
         break;
       case 'prepare':
         this.#prepare(journal, effect);
@@ -387,14 +384,6 @@ class JournalActor implements Actor<Inbox> {
       default:
         unreachable(effect);
     }
-  }
-
-  /** Only a node with `interval` topics raises its format. Until that is durable, groups are padded to whole blocks. */
-  #askForDenseFormat(): void {
-    this.#hasAskedForFormat = true;
-    requireFormat(this.#context, 'denseJournal', Number.POSITIVE_INFINITY, (isRaised) => {
-      if (this.#journal !== null) this.#journal.isDense ||= isRaised;
-    });
   }
 
   /** Preallocation takes long on any disk, and runs in the background, so it is not timed. */

@@ -55,13 +55,6 @@ export interface LogBounds {
   readonly version: string;
 }
 
-/** The request number with which nodes of release 0.1.0 forward an acks=0 append, to get a reply only on failure. */
-const REFUSALS_ONLY = -1;
-
-/** True if the append gets no reply, even on failure. */
-export const isSilent = ({ acks, request }: { readonly acks: Acks; readonly request: number }): boolean =>
-  acks === 'none' && request !== REFUSALS_ONLY;
-
 /** A request gets one reply: `refused` or the one named below. */
 export type PartitionRequest = PartitionCall & {
   /** In a cluster, the request is refused unless this is the partition's epoch, also after a wait (KIP-320). */
@@ -70,7 +63,7 @@ export type PartitionRequest = PartitionCall & {
 
 type PartitionCall =
   /**
-   * Appends a batch whose CRC the sender has verified → `appended`, once committed. For acks=0 see {@link isSilent}.
+   * Appends a batch whose CRC the sender has verified → `appended`, once committed. With acks=0 it gets no reply, even on failure.
    */
   | {
       readonly type: 'append';
@@ -215,10 +208,10 @@ export type PartitionResponse =
       readonly arenaRef?: ArenaRef | undefined;
       /**
        * From partition 0 of an ordered topic that has several.
-       * Responses and selections call the topic sequence number `ticket`, as older nodes expect.
+       * Responses and selections call the topic sequence number `ticket`, as 0.6.0 expects.
        */
       readonly ticket?: TopicSequence;
-      /** The offset that was asked for, which for a standing watch is the previous reply's `next`. Absent in earlier releases. */
+      /** The offset that was asked for, which for a standing watch is the previous reply's `next`. The offsets topic omits it. */
       readonly offset?: Offset;
       readonly continues?: boolean;
     }

@@ -28,7 +28,6 @@ import type { RetentionAnswer } from '../queue-coordinator/contract.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import {
   internalSettingsOf,
-  isSilent,
   type PartitionConfiguration,
   type PartitionIdentity,
   type PartitionRequest,
@@ -654,7 +653,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   #refuse(message: PartitionRequest, from: Address, reason: Fault): void {
     if (message.type === 'append') message.arenaRef?.release();
     if (message.type === 'unwatch' || message.type === 'taken') return;
-    if (message.type === 'append' && isSilent(message)) return;
+    if (message.type === 'append' && message.acks === 'none') return;
     this.#context.reply(from, { type: 'refused', request: message.request, fault: reason } as PartitionResponse);
   }
 

@@ -5,7 +5,7 @@ import type { Topic } from '../../src/model/topic.ts';
 
 /**
  * A consumer group, a producer group, a client that waits for replies, or the connections that pop or pull for a group.
- * Messages between nodes and stored notes call a member list a `roster`, as older nodes expect.
+ * Messages between nodes and stored notes call a member list a `roster`, as 0.6.0 expects.
  */
 export type MemberListName = `${'consumer' | 'producer' | 'requester' | 'pop' | 'pull'}:${string}`;
 
@@ -18,7 +18,7 @@ export interface Subscription {
   readonly since?: number;
 }
 
-/** Nodes of earlier releases omit the times and `connection`. */
+/** The times and `connection` are added when the member joins. */
 export interface Member {
   readonly clientId: string;
   readonly clientAddr: string;
@@ -68,8 +68,7 @@ export interface RegistryResults {
 /** Sent to the connections of a member list. */
 export type RegistryNotice =
   | { readonly type: 'rosterChanged'; readonly roster: MemberListName; readonly newest?: readonly Subscription[] }
-  /** Nodes of earlier releases omit `roster`. */
-  | { readonly type: 'rosterPush'; readonly roster?: MemberListName; readonly frame: Uint8Array };
+  | { readonly type: 'rosterPush'; readonly roster: MemberListName; readonly frame: Uint8Array };
 
 /** What an administrator asks of one consumer. */
 export type ClientQuestion = { readonly group: string; readonly clientId: string } & (

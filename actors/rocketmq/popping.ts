@@ -1,7 +1,5 @@
 /** POP consumption, which gRPC consumers also use. A group has one partition queue for each queue of a topic. */
 
-import { notSupported } from '../../src/model/features.ts';
-import { needsUpgrade } from '../../src/model/filter/filter.ts';
 import { KIB, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { type Delivery, isRedelivery, type PartitionQueueRef, type Settlement } from '../../src/model/queue.ts';
@@ -147,8 +145,6 @@ export class Popper {
     const { session } = caller;
     const { context } = session.connection;
     requireConsumable(caller, group, topic);
-    if (needsUpgrade(pop.filter, session.connection.requestContext.metadata.cluster.featureLevel))
-      throw new RocketmqError('illegalFilter', notSupported('valueFilters').message);
     if (pop.invisibleMs < 1) throw invalid('the invisible time must be at least 1 ms');
     const deadline = context.monotonic() + Math.min(pop.waitMs, WAIT_MS_MAX);
     const mayDeliver = (): boolean => this.#mayDeliver(caller, pop);

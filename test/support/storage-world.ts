@@ -230,9 +230,7 @@ export class StorageWorld {
 
   #metadataCache(context: Context): Actor {
     const receive = (message: Message, from: Address): void => {
-      const known = message as { type: string; partition?: PartitionId; request?: number };
-      if (known.type === 'requireFormat')
-        context.reply(from, { type: 'formatRequired', request: known.request, isRaised: true });
+      const known = message as { type: string; partition?: PartitionId };
       if (known.type !== 'subscribePartition') return;
       const settings = this.ownSettings.get(known.partition ?? -1) ?? this.settings;
       const configure = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };

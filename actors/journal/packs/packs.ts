@@ -8,7 +8,6 @@ import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
-import { requireFormat } from '../../messaging/require-format.ts';
 import { type JournalResponse, journalClient, type PackRequest, type StorageInit } from '../contract.ts';
 import { PackReader } from './reader.ts';
 import { PackRound } from './round.ts';
@@ -17,7 +16,6 @@ import type { PacksStart } from './start.ts';
 
 /** A round waits this long, so that the last batches of the retired file are committed. */
 const COMMIT_WAIT_MS = 30;
-const FORMAT_WAIT_MS = 2_000;
 const BUFFER_BYTES_MAX = 4 * MIB;
 /** Requests that are read at a time. Each holds its memory until the partition has taken it. */
 const UNPACKING_MAX = 32;
@@ -40,8 +38,6 @@ export class Packs {
   readonly #set: PackSet;
   readonly #reader: PackReader;
   #sequence: number;
-  /** The data folder has a format that earlier releases refuse. */
-  #hasFormat: boolean;
   /** Kept while there are packs, because the next one is needed most when memory is short. */
   #buffer: ArenaRef | null = null;
   #round: PackRound | null = null;
@@ -60,7 +56,6 @@ export class Packs {
     this.#set = new PackSet(init.packs.limits, init.journalFileBytes);
     this.#reader = new PackReader(context);
     this.#sequence = start.nextSequence;
-    this.#hasFormat = start.packs.length > 0;
     for (const pack of start.packs) this.#set.add(pack);
     this.#changed();
   }
@@ -93,21 +88,13 @@ export class Packs {
   /** Packs what these partitions have in the journal. Calls `done` also if that is not possible. */
   pack(partitions: readonly PartitionId[], done: (isComplete: boolean) => void): void {
     const begin = (): void => this.#checkSpace(() => this.#begin(partitions, done));
-    if (!this.#hasFormat) this.#requireFormat(begin);
-    else if (this.#owner.keepBytes() === 0) begin();
+    if (this.#owner.keepBytes() === 0) begin();
     else this.#context.after(COMMIT_WAIT_MS, begin);
   }
 
   /** See {@link PackRound.narrow}. */
   narrow(partitions: readonly PartitionId[], then: (left: readonly PartitionId[]) => void): boolean {
     return this.#round?.narrow(partitions, then) ?? false;
-  }
-
-  #requireFormat(then: () => void): void {
-    requireFormat(this.#context, 'packs', FORMAT_WAIT_MS, (isRaised) => {
-      this.#hasFormat ||= isRaised;
-      then();
-    });
   }
 
   #checkSpace(then: () => void): void {
@@ -121,10 +108,9 @@ export class Packs {
 
   #begin(partitions: readonly PartitionId[], done: (isComplete: boolean) => void): void {
     const { journalFileBytes, crc32c } = this.#init;
-    const isPossible = this.#hasFormat && this.#set.hasRoom;
-    if (isPossible)
+    if (this.#set.hasRoom)
       this.#buffer ??= this.#context.allocate(floorBlock(Math.min(BUFFER_BYTES_MAX, journalFileBytes / 8)));
-    if (!isPossible || this.#buffer === null) {
+    if (!this.#set.hasRoom || this.#buffer === null) {
       done(true);
       return;
     }

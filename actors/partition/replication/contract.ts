@@ -7,7 +7,6 @@ import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { CopyPacer } from '../../../src/core/replication/copy-pacer.ts';
 import type { Range, ReplicaMessage } from '../../../src/core/replication/protocol.ts';
 import type { Fault } from '../../../src/model/faults.ts';
-import { supports } from '../../../src/model/features.ts';
 import type { Epoch, NodeId, Offset, PartitionId } from '../../../src/model/ids.ts';
 import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -109,10 +108,9 @@ export class ShardReplicas {
     this.#remembered = this.ledEpochs.size;
   }
 
-  /** The number of shards to which a peer's batches are addressed. 0 if each message must travel alone. */
+  /** The number of shards to which a peer's batches are addressed. 0 while the peer is unknown, so each message travels alone. */
   batchingShardsOf(peer: NodeId): number {
-    const { cluster } = this.#metadata;
-    return supports(cluster, 'replicationBatches') ? (cluster.nodes.get(peer)?.shardTokens.length ?? 0) : 0;
+    return this.#metadata.cluster.nodes.get(peer)?.shardTokens.length ?? 0;
   }
 
   get diskFull(): Fault | null {

@@ -97,7 +97,7 @@ export class RemotingConnection implements PushHandler {
   receive(given: Message, from: Address): boolean {
     const message = given as RegistryNotice | AskClient;
     const peer = this.#peer;
-    if (message.type === 'rosterPush' && message.roster?.startsWith('pull:')) {
+    if (message.type === 'rosterPush' && message.roster.startsWith('pull:')) {
       peer.resets.receive(message.roster.replace('pull:', ''), message.frame);
       peer.reader.endWatches();
     } else if (message.type === 'rosterPush') this.#forward(message.frame, message.roster);
@@ -128,8 +128,8 @@ export class RemotingConnection implements PushHandler {
   }
 
   /** A reply needs no right, but the requester's login may have been revoked since its request. */
-  #forward(frame: Uint8Array, memberList: MemberListName | undefined): void {
-    if (memberList?.startsWith('requester:')) {
+  #forward(frame: Uint8Array, memberList: MemberListName): void {
+    if (memberList.startsWith('requester:')) {
       const user = this.#peer.memberships.get(memberList)?.member.user;
       if (user === undefined || !this.#session.hasValidLogin(user)) return;
     }

@@ -1,7 +1,5 @@
 /** A RocketMQ group's offsets and POP queues expire, but never while it has a consumer or unread messages. */
-import { mock } from 'node:test';
 import anyTest from 'ava';
-import { ClusterState } from '../../../src/model/metadata/cluster.ts';
 import { bodiesOf } from '../../support/rocketmq-wire.ts';
 import { scanAfterAMonth, unsetOffsetRetention } from '../../support/waits/group-expiry.ts';
 import { advance, call, cluster, createTopic, RemotingClient } from '../../support/waits/rocketmq-cluster.ts';
@@ -57,17 +55,6 @@ test('an abandoned group expires although its coordinators keep failing, and tho
     advance(0.7 * RETENTION_MS);
   }
   t.deepEqual(names.map(queuesOf), [0, 4, 4, 4]);
-});
-
-test('the retention starts only once no node runs an earlier release', (t) => {
-  const level = mock.getter(ClusterState.prototype, 'featureLevel', () => 9);
-  popped('upgraded').connection.close();
-  advance(2 * RETENTION_MS);
-  level.mock.restore();
-  advance(0.8 * RETENTION_MS);
-  t.is(queuesOf('upgraded'), 4);
-  advance(RETENTION_MS);
-  t.is(queuesOf('upgraded'), 0);
 });
 
 test('an idle group keeps its offsets and all its queues for as long as it has unread messages that are stored', (t) => {

@@ -79,7 +79,7 @@ const isAbortMarker = ({ body }: Pick<Store<unknown>, 'body'>): boolean =>
 export class Journal<Client> {
   readonly effects: JournalEffect<Client>[] = [];
   readonly files: JournalFiles;
-  /** Set once the format of the data folder allows dense groups. */
+  /** Set once the shard has written in bulk. Until then, every group is padded to whole blocks. */
   isDense = false;
   readonly #options: JournalOptions;
   readonly #queue = new JournalQueue<Client>();
