@@ -13,9 +13,8 @@ import { SINCE, USE_DOCUMENTS } from '../src/model/activity/use.ts';
 import { VHOST_TOPIC_MARK, vhostOf } from '../src/model/amqp/mapping.ts';
 import { findApp } from '../src/model/app.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
-import { supports } from '../src/model/features.ts';
 import type { TopicId } from '../src/model/ids.ts';
-import { type EmitMetric, isNewMetric, OTHER, type Sample, SampleSet } from '../src/model/metrics.ts';
+import { type EmitMetric, OTHER, type Sample, SampleSet } from '../src/model/metrics.ts';
 import { sortItems } from '../src/model/sort.ts';
 import type { Topic } from '../src/model/topic.ts';
 import type { AccessReply } from '../src/requests/access.ts';
@@ -135,8 +134,8 @@ class Monitor implements Actor<Inbox> {
         }));
         break;
       case 'samples':
-        if (query.isBrief) respond(this.#samples(null, from));
-        else call({ call: 'topics' }, ({ topics }) => this.#samples(topics, from));
+        if (query.isBrief) respond(this.#samples(null));
+        else call({ call: 'topics' }, ({ topics }) => this.#samples(topics));
         break;
       case 'groupReadings':
         this.#readGroups(respond, refuse);
@@ -182,12 +181,6 @@ class Monitor implements Actor<Inbox> {
       case 'auditLog':
         this.#readAuditLog(query.limit, respond, refuse);
         break;
-      case 'nodesWithout': {
-        const { members } = this.#init.requests.metadata.cluster;
-        const others = members.filter(({ id }) => id !== this.#context.node);
-        respond(others.filter((node) => !supports(node, query.feature)).map(({ id }) => id));
-        break;
-      }
       case 'disconnect':
         respond(this.#disconnect(query.actor, query.users));
         break;
@@ -195,9 +188,7 @@ class Monitor implements Actor<Inbox> {
   }
 
   /** @param topics null leaves out the series of topics and queues. */
-  #samples(topics: readonly Topic[] | null, { node }: Address): Sample[] {
-    const reader = this.#init.requests.metadata.cluster.nodes.get(node);
-    const takesAll = reader === undefined || node === this.#context.node || supports(reader, 'newMetrics');
+  #samples(topics: readonly Topic[] | null): Sample[] {
     const names = new Map<number, string>(topics?.map(({ id, name }) => [id, name]));
     const set = new SampleSet(SERIES_MAX);
     const emit: EmitMetric = (name, given, value) => {
@@ -211,7 +202,7 @@ class Monitor implements Actor<Inbox> {
     this.#context.visitActors(({ name }, actor) => {
       if (actor.metrics && (topics !== null || !HAS_TOPICS_OR_QUEUES.test(name))) actor.metrics(emit);
     });
-    return set.samples.filter(([name]) => takesAll || !isNewMetric(name));
+    return set.samples;
   }
 
   #readGroups(respond: (result: unknown) => void, refuse: (fault: Fault) => void): void {

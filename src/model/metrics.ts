@@ -106,12 +106,6 @@ export const METRICS = {
 
 export type MetricName = keyof typeof METRICS;
 
-/** Nodes up to 0.2.0 fail on a sample of a metric that they do not know. These are the metrics that 0.2.0 lacks. */
-export const isNewMetric = (name: MetricName): boolean =>
-  /^(app|heap|user|backup|shard|certificate|protocol_unroutable|queue_parked|queue_recent|topic_held|topic_recent)_/.test(
-    name,
-  );
-
 /** Upper bounds of the latency buckets. One more bucket takes everything above. */
 export const LATENCY_BOUNDS_MS = [0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
 

@@ -5,7 +5,6 @@ import type { ShardRefusal } from '../model/activity/refusals.ts';
 import type { Use, UseProtocol, UseRates } from '../model/activity/use.ts';
 import type { AppUsage } from '../model/app-storage.ts';
 import type { Fault } from '../model/faults.ts';
-import type { Feature } from '../model/features.ts';
 import type { GroupSummary } from '../model/group.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
@@ -26,7 +25,7 @@ export interface ClientReport {
   readonly user?: string;
   readonly openedAt?: number;
   readonly unsentBytes?: number;
-  /** The lists have the latest names. */
+  /** The four lists have the latest names. */
   readonly produced?: FlowReport;
   readonly consumed?: FlowReport;
   readonly producesTo?: readonly string[];
@@ -45,7 +44,7 @@ export interface ClientQuery {
   /** Only this connection, or the producers of this topic. */
   readonly actor?: string;
   readonly topic?: string;
-  /** Only the listeners whose name starts with this, in place of `search`. */
+  /** Only the listeners whose name starts with this. `search` is then ignored. */
   readonly protocol?: string;
   /** Only open AMQP connections, whose channels the result counts. */
   readonly countsChannels?: boolean;
@@ -100,12 +99,10 @@ export type MonitorQuery =
       readonly messages: number;
       readonly bytes: number;
     }
-  /** Only for nodes with the feature `nodeReports`. */
   | { readonly kind: 'refusals' }
   | { readonly kind: 'auditLog'; readonly limit: number }
-  /** These three stay within a node. */
+  /** These two stay within a node. */
   | { readonly kind: 'groupReadings' }
-  | { readonly kind: 'nodesWithout'; readonly feature: Feature }
   | { readonly kind: 'httpRefusal'; readonly user: string; readonly topic: string; readonly fault: Fault }
   | { readonly kind: 'disconnect'; readonly actor: string; readonly users?: readonly string[] }
   /** Executes a request whose reply has no records, without checking rights. */
@@ -139,7 +136,6 @@ export interface MonitorResults {
   readonly refusals: readonly ShardRefusal[];
   /** Oldest first. */
   readonly auditLog: readonly AuditEntry[];
-  readonly nodesWithout: readonly number[];
   /** False if there is no such connection. */
   readonly disconnect: boolean;
   readonly call: Reply;

@@ -13,7 +13,6 @@ import { type Column, PagedTable, Rows } from './table.tsx';
 type Filter = { readonly topic?: string; readonly user?: string };
 
 const FIRST_ROWS = 5;
-const REASONS = { unreachable: 'does not respond', 'earlier release': 'runs an earlier release' };
 
 /** The first few rows, and what holds for all of them. Null loads nothing. */
 export const useRefusals = (filter: Filter | null): Refusals | undefined =>
@@ -21,9 +20,9 @@ export const useRefusals = (filter: Filter | null): Refusals | undefined =>
 
 export const LeftOut = ({ missing = [], what }: { missing?: readonly MissingNode[]; what: string }) => (
   <>
-    {missing.map(({ node, reason }) => (
+    {missing.map(({ node }) => (
       <div key={node} class="notice warn">
-        <strong>Incomplete.</strong> Node {node} {REASONS[reason]}, so its {what} are missing.
+        <strong>Incomplete.</strong> Node {node} does not respond, so its {what} are missing.
       </div>
     ))}
   </>

@@ -21,16 +21,12 @@ const topicLink = ({ topic, protocol }: UseRow) =>
 const someOf = (names: readonly string[]): string =>
   names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '');
 
-const REASONS = {
-  unreachable: 'does not respond. Its rates, its connections and its latest uses are missing.',
-  'earlier release': 'runs an earlier release, which does not count its clients.',
-};
-
 export const MissingNodes = ({ missing = [] }: Partial<Coverage>) => (
   <>
-    {missing.map(({ node, reason }) => (
+    {missing.map(({ node }) => (
       <div key={node} class="notice warn">
-        <strong>Incomplete.</strong> Node {node} {REASONS[reason]}
+        <strong>Incomplete.</strong> Node {node} does not respond. Its rates, its connections and its latest uses are
+        missing.
       </div>
     ))}
   </>

@@ -17,7 +17,7 @@ type Part = Pick<ClientQuery, 'offset' | 'limit'>;
 
 const PAGE_SIZE = 200;
 
-const AMQP_CLIENTS = { kind: 'clients', protocol: 'amqp', search: 'amqp', slow: false } as const;
+const AMQP_CLIENTS = { kind: 'clients', protocol: 'amqp', search: '', slow: false } as const;
 
 /** Without `describe` on the cluster, a user sees only its own and those of its teams' apps. */
 async function ofShard(broker: Broker, session: Session, at: ShardRef): Promise<AmqpConnection[]> {
@@ -44,12 +44,8 @@ export async function amqpConnections(broker: Broker, session: Session, vhost?: 
 async function partOf(broker: Broker, session: Session, at: ShardRef, { offset, limit }: Part) {
   const own = !session.may('describe', CLUSTER) && { users: session.users };
   const query = { ...AMQP_CLIENTS, ...own, countsChannels: true, inDetail: true, offset, limit };
-  const { items = [], total = 0, channels } = (await broker.monitor(query, at).catch(nullIfRefused)) ?? { channels: 0 };
-  if (channels !== undefined) return { items: items.map((one) => ({ ...one, at }) as AmqpConnection), total, channels };
-  // A node of an earlier release can only list them all.
-  const all = await ofShard(broker, session, at);
-  const counts = all.map(({ details }) => details.channels.length);
-  return { items: all.slice(offset, offset + limit), total: all.length, channels: sum(counts) };
+  const { items = [], total = 0, channels = 0 } = (await broker.monitor(query, at).catch(nullIfRefused)) ?? {};
+  return { items: items.map((one) => ({ ...one, at }) as AmqpConnection), total, channels };
 }
 
 /** A page of what {@link amqpConnections} would list. */

@@ -212,7 +212,6 @@ export class SecurityService {
             'INVALID_REQUEST',
             'setting a password from another machine needs TLS or auth.allowCleartext',
           );
-        if (request.graceMs) await store.require('rotation');
         await store.write([await alterUser(policy, request, this.#passwords, this.#keyring)]);
         return { call };
       case 'alterScram':

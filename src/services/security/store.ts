@@ -9,9 +9,7 @@ import {
 import type { System } from '../../../runtime/threads/system.ts';
 import { AUTH_NAMESPACE, Policy, type PolicyOptions } from '../../core/access/policy.ts';
 import type { Allowance } from '../../model/access.ts';
-import { type Feature, notSupported, supports } from '../../model/features.ts';
 import type { NodeId } from '../../model/ids.ts';
-import { ClusterState } from '../../model/metadata/cluster.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import { Refusal } from '../../model/refusal.ts';
 
@@ -69,19 +67,6 @@ export class PolicyStore {
     });
     if (response.type === 'refused') throw new Refusal(response.fault.code, response.fault.message);
     await this.read();
-  }
-
-  /** @throws Refusal while a node runs a release without the feature. */
-  async require(feature: Feature): Promise<void> {
-    const response = await this.#system.ask<MetadataResponse, MetadataRequest>(metadataCacheAddress(this.#node, 0), {
-      type: 'describeCluster',
-      request: 0,
-    });
-    if (response.type === 'refused') throw new Refusal(response.fault.code, response.fault.message);
-    const cluster = new ClusterState();
-    for (const record of 'records' in response ? response.records : []) cluster.apply(record);
-    const { code, message } = notSupported(feature);
-    if (!supports(cluster, feature)) throw new Refusal(code, message);
   }
 
   /** Keeps the copy current until the signal aborts. */

@@ -1,7 +1,6 @@
 /** The life of apps, through the command line, the API and configuration files. */
 import test from 'ava';
 import { PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
-import { FEATURES } from '../../../src/model/features.ts';
 import { Management } from '../../../src/services/rabbitmq/management.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { persistent } from '../../support/mqtt-wire.ts';
@@ -50,17 +49,6 @@ test.serial("a name that could reach into another's names is refused, and leaves
   for (const [names, message] of cases)
     for (const name of names) await t.throwsAsync(admin.http('POST /apps', { name, adopt: true }), { message }, name);
   t.deepEqual(await admin.http('GET /configuration'), before);
-});
-
-test.serial('no app is created beside an earlier release, whatever the controller would accept', async (t) => {
-  const { level } = FEATURES.apps;
-  Object.assign(FEATURES.apps, { level: Number.NaN });
-  t.teardown(() => Object.assign(FEATURES.apps, { level }));
-  t.regex(
-    (await run('app create early')).text,
-    /cannot use apps while a node runs an earlier release.*\nA node that is down/,
-  );
-  await t.throwsAsync(apply({ apps: [{ name: 'early' }] }), { message: /nothing was changed.*earlier release/ });
 });
 
 test.serial('an existing user and topics are taken over only on request, and the password stays', async (t) => {

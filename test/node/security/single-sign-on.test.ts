@@ -2,11 +2,10 @@
 import anyTest, { type ExecutionContext } from 'ava';
 import fc from 'fast-check';
 import { connect } from '../../../src/client/index.ts';
-import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import type { Broker } from '../../../src/services/admin/broker.ts';
 import { type Claims, claimAt, userOf } from '../../../src/services/admin/oidc/claims.ts';
 import { PROVIDER_WAITS_MAX } from '../../../src/services/admin/oidc/provider.ts';
-import { markFirstUse, SingleSignOn } from '../../../src/services/admin/oidc/single-sign-on.ts';
+import { SingleSignOn } from '../../../src/services/admin/oidc/single-sign-on.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { type Faults, newKey, startProvider } from '../../support/oidc-provider.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../../support/secure-node.ts';
@@ -305,19 +304,4 @@ test('a nested claim is found whichever of its names have dots', (t) => {
       { seed: seedOf(1) },
     ),
   );
-});
-
-test('the first login needs upgraded nodes', async (t) => {
-  const documents: DocumentWrite[] = [];
-  let isRaised = false;
-  const broker = {
-    readDocuments: async () => [],
-    writeDocuments: async (_: string, writes: DocumentWrite[]) => documents.push(...writes),
-    ask: async () => ({ isRaised }),
-  } as unknown as Broker;
-  await t.throwsAsync(markFirstUse(broker), { message: /upgrade all nodes/ });
-  t.is(documents.length, 0);
-  isRaised = true;
-  await markFirstUse(broker);
-  t.like(documents, [{ key: '7/single-sign-on' }]);
 });

@@ -92,7 +92,7 @@ test("an app's alert outlasts a failover, until the new controller has measured 
   t.deepEqual(firingAfter(1), []);
 });
 
-test('a rule on apps is stored in a form that an earlier release skips', async (t) => {
+test('a rule on parked messages is stored in a form that 0.6.0 skips', async (t) => {
   let documents: { json: string }[] = [];
   const broker = {
     readDocuments: async () => documents,
@@ -102,9 +102,15 @@ test('a rule on apps is stored in a form that an earlier release skips', async (
   };
   const alerts = new Alerts(broker as never, undefined as never);
   for (const enabled of [true, false]) {
-    const rule: AlertRule = { ...(DEFAULT_RULES[0] as AlertRule), name: 'mine', measure: 'appsFull', enabled };
+    const rule: AlertRule = { ...(DEFAULT_RULES[0] as AlertRule), name: 'mine', measure: 'parkedMessages', enabled };
     await alerts.setRule('mine', rule);
     t.false(JSON.parse(documents[0]?.json ?? '').enabled);
     t.deepEqual((await alerts.rules()).at(-1), rule);
   }
+});
+
+test('a rule on apps that an earlier release has stored as disabled keeps its real state', async (t) => {
+  const rule: AlertRule = { ...(DEFAULT_RULES[0] as AlertRule), name: 'mine', measure: 'appsFull', enabled: true };
+  const broker = { readDocuments: async () => [{ json: JSON.stringify({ ...rule, enabled: false, isOn: true }) }] };
+  t.deepEqual((await new Alerts(broker as never, undefined as never).rules()).at(-1), rule);
 });

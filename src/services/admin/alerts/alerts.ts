@@ -7,20 +7,18 @@ import type { Broker } from '../broker.ts';
 import type { Sampler } from '../monitoring/sampler.ts';
 import { AlertEvaluator, type AlertEvent, type AlertState } from './evaluator.ts';
 import { type Notifier, notifiersOf } from './notifiers.ts';
-import { type AlertRule, APP_MEASURES, DEFAULT_RULES, MEASURES, sectionOfAlert, WORK_MEASURES } from './rules.ts';
+import { type AlertRule, DEFAULT_RULES, MEASURES, sectionOfAlert, WORK_MEASURES } from './rules.ts';
 
 const RULES = 'alert-rules';
 const ALERTS = 'alerts';
 const NO_ALERTS: AlertState = { firing: [], events: [] };
 
 /**
- * A controller of an earlier release evaluates no rule at all if an enabled one has a measure that it lacks. Such a rule
+ * A controller of 0.6.0 evaluates no rule at all if an enabled one has a measure that it lacks. Such a rule
  * is therefore stored as disabled, with its real state in `isOn`. Part of the storage format.
  */
 const storedForm = (rule: AlertRule): object =>
-  rule.measure in APP_MEASURES || rule.measure in WORK_MEASURES
-    ? { ...rule, enabled: false, isOn: rule.enabled }
-    : rule;
+  rule.measure in WORK_MEASURES ? { ...rule, enabled: false, isOn: rule.enabled } : rule;
 
 function parseRule(json: string): AlertRule {
   const { isOn, ...rule } = JSON.parse(json);

@@ -111,33 +111,6 @@ function appLimitPercent(snapshot: Snapshot): Measurement {
   return { values, complete: knowsApps(snapshot) };
 }
 
-/** Nodes of release 0.3.0 lack these. */
-export const APP_MEASURES = {
-  appLimitPercent: {
-    unit: 'percent of this limit in use',
-    manual: 'docs/guides/apps.md#limits',
-    read: appLimitPercent,
-  },
-  appsFull: {
-    unit: 'storage limit that refuses new messages',
-    manual: 'docs/reference/symptoms.md#an-app-is-full',
-    read: (snapshot: Snapshot): Measurement => ({
-      values: gaugesOf(snapshot.samples, 'app_full'),
-      complete: knowsApps(snapshot),
-    }),
-  },
-  appRefusalsPerMinute: {
-    unit: 'refusals per minute',
-    manual: 'docs/guides/monitoring.md#refusals',
-    read(snapshot: Snapshot): Measurement {
-      const rateOf = APP_SERIES.refusals(snapshot);
-      const apps = [...gaugesOf(snapshot.samples, 'app_full').keys()];
-      const values = new Map(apps.map((app) => [app, snapshot.rates && 60 * (rateOf(app) ?? 0)]));
-      return { values, complete: knowsApps(snapshot) };
-    },
-  },
-} satisfies Record<string, MeasureKind>;
-
 /** Nodes of release 0.6.0 lack these. */
 export const WORK_MEASURES = {
   parkedMessages: {
@@ -163,7 +136,29 @@ export const WORK_MEASURES = {
 } satisfies Record<string, MeasureKind>;
 
 export const MEASURES = {
-  ...APP_MEASURES,
+  appLimitPercent: {
+    unit: 'percent of this limit in use',
+    manual: 'docs/guides/apps.md#limits',
+    read: appLimitPercent,
+  },
+  appsFull: {
+    unit: 'storage limit that refuses new messages',
+    manual: 'docs/reference/symptoms.md#an-app-is-full',
+    read: (snapshot: Snapshot): Measurement => ({
+      values: gaugesOf(snapshot.samples, 'app_full'),
+      complete: knowsApps(snapshot),
+    }),
+  },
+  appRefusalsPerMinute: {
+    unit: 'refusals per minute',
+    manual: 'docs/guides/monitoring.md#refusals',
+    read(snapshot: Snapshot): Measurement {
+      const rateOf = APP_SERIES.refusals(snapshot);
+      const apps = [...gaugesOf(snapshot.samples, 'app_full').keys()];
+      const values = new Map(apps.map((app) => [app, snapshot.rates && 60 * (rateOf(app) ?? 0)]));
+      return { values, complete: knowsApps(snapshot) };
+    },
+  },
   ...WORK_MEASURES,
   lagMessages: {
     unit: 'messages of lag',

@@ -22,9 +22,7 @@ import {
   mqttTopicOf,
 } from '../../../model/app.ts';
 import { type AppUsage, fullKey, reachesLimit } from '../../../model/app-storage.ts';
-import { type Feature, FORMATS_DOCUMENTS, markerOf, notSupported, supports } from '../../../model/features.ts';
 import { BATCH_BYTES_MAX } from '../../../model/limits.ts';
-import { type ClusterRecord, ClusterState } from '../../../model/metadata/cluster.ts';
 import { SSO_GROUP } from '../../../model/principal.ts';
 import { QUOTAS_MAX, type Quota, USER_MARK } from '../../../model/quota.ts';
 import { quoteShort } from '../../../model/text.ts';
@@ -144,14 +142,13 @@ export class Apps {
   }
 
   /** Returns the group's name without the prefix that it has in rules. @throws unless it can be a team. */
-  async checkTeam(team: string | null): Promise<string | null> {
+  checkTeam(team: string | null): string | null {
     if (team === null) return null;
     const group = team.startsWith(SSO_GROUP) ? team.slice(SSO_GROUP.length) : team;
     if (group === '' || !isUserName(SSO_GROUP + group))
       throw invalid('team', `must be the name of a group of the identity provider; it is ${quoteShort(team)}`);
     if (!this.#broker.settings['oidc.issuer'])
       throw invalid('team', 'needs single sign-on, and this node has no oidc.issuer');
-    await this.#checkReleases('teams');
     return group;
   }
 
@@ -172,7 +169,6 @@ export class Apps {
     const broker = this.#broker;
     const { apps } = this.#parts;
     this.#checkName(name);
-    await this.#checkReleases('apps');
     if (apps.has(name)) this.requireLive(name);
     else if (apps.size >= APPS_MAX) throw conflict(`the limit of ${APPS_MAX} apps is reached`, 'Delete unused apps.');
     await broker.call({ call: 'alterQuota', change: { client: USER_MARK + name }, validateOnly: true });
@@ -203,7 +199,6 @@ export class Apps {
     const create = this.accountOf(name) === null;
     const needsSecrets = create || (before?.record.needsSecrets === true && 'password' in secrets);
     const record = { name, partitionsMax, storedBytesMax, vhostTopic: vhostTopicOf(broker.settings, name) };
-    await broker.writeDocuments(FORMATS_DOCUMENTS, [markerOf('apps')]);
     // Of concurrent requests, only the last to get here can finish, so no other returns its secrets.
     const attempt = secret();
     await this.#write({ ...record, state: 'incomplete', needsSecrets, attempt }, before?.version ?? 0);
@@ -275,16 +270,6 @@ export class Apps {
   requireLive(name: string): void {
     if (this.#stored(name).record.state === 'deleting')
       throw conflict(`the deletion of app ${name} has not finished`, 'Delete it again first.');
-  }
-
-  /** A controller of an earlier release would accept the marker, which it does not know. */
-  async #checkReleases(feature: Feature): Promise<void> {
-    const { records } = await this.#broker.ask<{ records: ClusterRecord[] }>('metadata-cache/0', {
-      type: 'describeCluster',
-    });
-    const cluster = new ClusterState();
-    for (const record of records) cluster.apply(record);
-    if (!supports(cluster, feature)) throw CallboardError.from(notSupported(feature));
   }
 
   #checkName(name: string): void {

@@ -1,11 +1,10 @@
 /** What the lists that every node contributes to have in common. */
-import type { Feature } from '../../../model/features.ts';
 import { type Broker, nullIfRefused, type ShardRef } from '../broker.ts';
 import { membersOf } from './collect.ts';
 
 export interface MissingNode {
   readonly node: number;
-  readonly reason: 'unreachable' | 'earlier release';
+  readonly reason: 'unreachable';
 }
 
 export interface Reports<T> {
@@ -14,27 +13,22 @@ export interface Reports<T> {
   readonly missing: readonly MissingNode[];
 }
 
-/** Asks every shard, or the first of each node. A node without the feature would not respond, so it is not asked. */
+/** Asks every shard, or the first of each node. */
 export async function gatherReports<T>(
   broker: Broker,
-  feature: Feature,
   from: 'shards' | 'nodes',
   ask: (at: ShardRef) => Promise<T>,
 ): Promise<Reports<T>> {
-  const [cluster, earlierNodes] = await Promise.all([
-    broker.call({ call: 'describeCluster' }),
-    broker.monitor({ kind: 'nodesWithout', feature }),
-  ]);
+  const cluster = await broker.call({ call: 'describeCluster' });
   const missing: MissingNode[] = [];
   const nodes = await Promise.all(
     membersOf(broker, cluster).map(async ({ node, shards, reachable }) => {
-      const isEarlier = earlierNodes.includes(node);
       const wanted = from === 'shards' ? shards : 1;
-      const asked = Array.from({ length: reachable && !isEarlier ? wanted : 0 }, (_, shard) =>
+      const asked = Array.from({ length: reachable ? wanted : 0 }, (_, shard) =>
         ask({ node, shard }).then((report) => ({ node, report }), nullIfRefused),
       );
       const reports = (await Promise.all(asked)).filter((report) => report !== null);
-      if (reports.length < wanted) missing.push({ node, reason: isEarlier ? 'earlier release' : 'unreachable' });
+      if (reports.length < wanted) missing.push({ node, reason: 'unreachable' });
       return reports;
     }),
   );

@@ -35,7 +35,7 @@ export interface ClusterUses extends Coverage {
 export async function collectUses(broker: Broker): Promise<ClusterUses> {
   const [{ topics }, { reports, missing }] = await Promise.all([
     broker.monitor({ kind: 'useScope' }),
-    gatherReports(broker, 'lastUses', 'shards', (at) => broker.monitor({ kind: 'uses' }, at)),
+    gatherReports(broker, 'shards', (at) => broker.monitor({ kind: 'uses' }, at)),
   ]);
   // Read last, because a shard forgets a use once it is saved.
   const documents = await broker.readDocuments(USE_DOCUMENTS);
@@ -49,7 +49,7 @@ export async function collectUses(broker: Broker): Promise<ClusterUses> {
   const startedAt = Math.max(...reports.map(({ report }) => report.startedAt));
   const since = Number(saved?.json ?? (missing.length > 0 ? brokerNow() : startedAt));
   return {
-    since: missing.some(({ reason }) => reason === 'earlier release') ? brokerNow() : since,
+    since,
     missing,
     uses: uses.sort((a, b) => b.lastAt - a.lastAt),
     connections: reports.flatMap(({ node, report }) => report.connections.map((count) => ({ ...count, node }))),

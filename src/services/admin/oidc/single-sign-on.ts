@@ -4,7 +4,6 @@ import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { digestsOf } from '../../../core/access/bans.ts';
 import { ANONYMOUS, CLUSTER, type Origin, type Principal } from '../../../model/access.ts';
-import { FORMATS_DOCUMENTS, markerOf, notSupported } from '../../../model/features.ts';
 import { KIB } from '../../../model/limits.ts';
 import { acceptsSecrets } from '../../../settings/auth.ts';
 import type { AdminHost, Broker } from '../broker.ts';
@@ -16,25 +15,12 @@ import { Provider } from './provider.ts';
 /** The groups are stored with each object that records the user, and must fit a service token. */
 const SSO_GROUPS_BYTES_MAX = 12 * KIB;
 
-/** @throws CallboardError in a cluster with an earlier release. */
-export async function markFirstUse(broker: Broker): Promise<void> {
-  const feature = 'singleSignOn';
-  const marker = markerOf(feature);
-  if ((await broker.readDocuments(FORMATS_DOCUMENTS)).some(({ key }) => key === marker.key)) return;
-  // This node must decide, because a controller of an earlier release accepts a marker that it does not know.
-  const { isRaised } = await broker.ask<{ isRaised: boolean }>('metadata-cache/0', { type: 'requireFormat', feature });
-  if (!isRaised) throw CallboardError.from(notSupported(feature, 'UNAVAILABLE'));
-  await broker.writeDocuments(FORMATS_DOCUMENTS, [marker]);
-}
-
 export class SingleSignOn {
-  readonly #broker: Broker;
   readonly #host: AdminHost;
   readonly #provider: Provider;
   readonly #logins: SharedLogins;
 
   constructor(broker: Broker, logins: SharedLogins) {
-    this.#broker = broker;
     this.#host = broker.host;
     this.#provider = new Provider(broker.settings, broker.host.logger);
     this.#logins = logins;
@@ -55,7 +41,6 @@ export class SingleSignOn {
       const { subject, ...vouched } = await this.#provider.finish(url, secret);
       user = vouched.user;
       const login = this.#admit(vouched, address);
-      await markFirstUse(this.#broker);
       const token = await this.#logins.add('sso', login);
       security.audit({ user, address }, { ...event, details: { subject, groups: login.groups } });
       return { token, expiresAt: login.expiresAt };

@@ -6,7 +6,6 @@ import type { AmqpQuery, AmqpRows } from '../../../model/amqp/reports.ts';
 import { Management } from '../../rabbitmq/management.ts';
 import type { Api } from '../api.ts';
 import { checkSort, mergedPage, PAGE, type Page } from '../lists.ts';
-import { isLimitedToOwnPart } from '../own-part.ts';
 import type { Session } from '../session.ts';
 
 export type AmqpRow<Kind extends keyof AmqpRows> = AmqpRows[Kind] & {
@@ -45,7 +44,7 @@ export function amqpRoutes(api: Api): void {
     session: Session,
     { vhost: chosen, allVhosts, ...query }: Static<TObject<typeof QUERY>>,
   ): Promise<Page<AmqpRow<Kind>>> {
-    const viewer = (await isLimitedToOwnPart(broker, session, 'describe')) && { principal: session.principal };
+    const viewer = !session.may('describe', CLUSTER) && { principal: session.principal };
     const vhosts = (await vhostsInUse(session)).filter((vhost) => allVhosts || vhost === chosen);
     const rows = await mergedPage(vhosts, query, async (vhost, part) => {
       const command: AmqpQuery = { op: 'list', kind, vhost, ...query, ...part, ...viewer };

@@ -109,7 +109,7 @@ export function appRoutes(api: Api): void {
         throw new ApiError(409, 'APP_CONFLICT', `the name ${name} is in use: ${someOf(existing)}`, {
           hint: `Choose another name, or take these over with --adopt. Other users of ${name}/# then need a right on the topic ${mqttTopicOf(name)}.`,
         });
-      const group = team === undefined ? apps.teamOf(name) : await apps.checkTeam(team);
+      const group = team === undefined ? apps.teamOf(name) : apps.checkTeam(team);
       const secrets = newSecrets();
       const hasSecrets = await apps.create(name, limits, secrets);
       await apps.setTeam(name, group);
@@ -169,7 +169,7 @@ export function appRoutes(api: Api): void {
       const apps = await Apps.load(api, session);
       apps.requireLive(name);
       if (apps.isAdministrator(name)) session.require('alter', CLUSTER);
-      const group = team === undefined ? apps.teamOf(name) : await apps.checkTeam(team);
+      const group = team === undefined ? apps.teamOf(name) : apps.checkTeam(team);
       if (altersApp) await apps.alter(name, limits);
       await apps.setTeam(name, group);
       const secrets = replaces ? newSecrets() : {};

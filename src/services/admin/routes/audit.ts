@@ -17,7 +17,7 @@ export function auditRoutes(api: Api): void {
   const { broker } = api;
   const own = broker.settings.node;
   const readPeers = reused(() =>
-    gatherReports(broker, 'nodeReports', 'nodes', async (at) =>
+    gatherReports(broker, 'nodes', async (at) =>
       at.node === own ? [] : broker.monitor({ kind: 'auditLog', limit: AUDIT_ENTRIES }, at),
     ),
   );

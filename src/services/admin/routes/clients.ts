@@ -7,13 +7,10 @@ import { nullIfRefused, type ShardRef } from '../broker.ts';
 import { notFound } from '../errors.ts';
 import { mergedPage, PAGE } from '../lists.ts';
 import { shardsOf } from '../monitoring/collect.ts';
-import { isLimitedToOwnPart } from '../own-part.ts';
 import type { Session } from '../session.ts';
 
 const RATES = ['produced', 'consumed'].flatMap((flow) => [`${flow}.messagesPerSecond`, `${flow}.bytesPerSecond`]);
 const SORTED_BY = ['client', 'protocol', 'user', 'remote', 'node', 'openedAt', 'unsentBytes', ...RATES];
-/** A node of an earlier release cannot look up one client, so its first ones are searched. */
-const SEARCHED_MAX = 500;
 
 /** Unlike `Omit` and a spread, this keeps both the known fields and the details that protocols add. */
 export type ClientJson = {
@@ -65,31 +62,29 @@ export function clientRoutes(api: Api): void {
       },
     },
     async ({ session, query }) => {
-      const own = (await isLimitedToOwnPart(broker, session, 'describe')) && { users: session.users };
+      const own = !session.may('describe', CLUSTER) && { users: session.users };
       if (query.topic !== undefined) session.require('describe', { type: 'topic', name: query.topic });
       return mergedPage(await shardsOf(broker), query, async (at, part) => {
         const found = await broker.monitor({ kind: 'clients', ...query, ...part, ...own }, at).catch(nullIfRefused);
         const items = (found?.items ?? []).map((client) => clientJson(session, at, client));
-        // A node of an earlier release does not know its clients' topics.
-        if (query.topic !== undefined && items.some(({ produced }) => !produced)) return { items: [], total: 0 };
         return { items, total: found?.total ?? 0 };
       });
     },
   );
 
   api.get('/clients/:id', { summary: 'Describe a connected client', access }, async ({ session, params: { id } }) => {
-    const own = (await isLimitedToOwnPart(broker, session, 'describe')) && { users: session.users };
+    const own = !session.may('describe', CLUSTER) && { users: session.users };
     const place = await locate(id);
     if (place === undefined) throw notFound(`client ${id}`);
     const { at, actor } = place;
-    const query = { search: '', slow: false, offset: 0, limit: SEARCHED_MAX, inDetail: true, actor, ...own };
-    const found = (await broker.monitor({ kind: 'clients', ...query }, at)).items.find((one) => one.actor === actor);
+    const query = { search: '', slow: false, offset: 0, limit: 1, inDetail: true, actor, ...own };
+    const [found] = (await broker.monitor({ kind: 'clients', ...query }, at)).items;
     if (found === undefined) throw notFound(`client ${id}`);
     return clientJson(session, at, found);
   });
 
   api.delete('/clients/:id', { summary: 'Disconnect a client', access }, async ({ session, params: { id } }) => {
-    const own = (await isLimitedToOwnPart(broker, session, 'alter')) && { users: session.users };
+    const own = !session.may('alter', CLUSTER) && { users: session.users };
     const { at, actor } = (await locate(id)) ?? {};
     const found = actor && (await broker.monitor({ kind: 'disconnect', actor, ...own }, at));
     // A caller who can list the clients of other users must not be told that they are gone.
