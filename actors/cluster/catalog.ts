@@ -18,7 +18,6 @@ import { Absences, nodeOfServer, serverIdOf, wantedVoters } from '../../src/core
 import { type CatalogRecord, decodeCatalogRecord, erasesHistory } from '../../src/core/catalog/record.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../../src/core/log/format/paths.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import { FORMATS_DOCUMENTS } from '../../src/model/features.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterInfo, ClusterRecord } from '../../src/model/metadata/cluster.ts';
@@ -84,7 +83,7 @@ const passesHeldEntry = (message: Mutation): boolean =>
   message.type === 'create' ||
   (message.type === 'alter' && Object.keys(message.settings).join() === 'batchBytesMax') ||
   message.type === 'producer' ||
-  (message.type === 'writeDocuments' && message.namespace !== FORMATS_DOCUMENTS);
+  message.type === 'writeDocuments';
 
 const moveProgressOf = ({ message }: Pending): (NodeCommand & { readonly kind: 'moveProgress' }) | null =>
   message.type === 'cluster' && message.command.kind === 'moveProgress' ? message.command : null;

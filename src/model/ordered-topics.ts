@@ -3,13 +3,11 @@ import { VHOST_TOPIC_MARK } from './amqp/mapping.ts';
 import type { SharedMetadata } from './metadata/shared-metadata.ts';
 import { DEFAULT_TOPIC_MARK } from './mqtt/mapping.ts';
 import { QUEUE_PARTITIONS } from './queue.ts';
-import type { Topic, TopicSettings } from './topic.ts';
+import type { TopicSettings } from './topic.ts';
 
 /** True for the topics in which the broker stores MQTT and AMQP messages by default. */
 export const isOrdered = ({ mqttPrefix, amqpExchange }: TopicSettings): boolean =>
   mqttPrefix === DEFAULT_TOPIC_MARK || amqpExchange === VHOST_TOPIC_MARK;
-
-export const needsMerging = ({ settings, partitions }: Topic): boolean => isOrdered(settings) && partitions.length > 1;
 
 /** How many queue coordinators can work at once, assuming that all nodes have this many shards. */
 export function parallelismOf({ cluster }: SharedMetadata, shards: number): number {

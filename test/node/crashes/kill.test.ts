@@ -5,7 +5,7 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { parseServer } from '../../../src/client/network/address.ts';
 import type { ReconnectingConnection } from '../../../src/client/network/reconnecting-connection.ts';
-import { FEATURES } from '../../../src/model/features.ts';
+import { parsePackName } from '../../../src/core/log/format/paths.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { Order } from '../../support/crashes/mortal.ts';
@@ -140,6 +140,7 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
     await ended;
   });
   let deaths = 0;
+  let hasLeftPack = false;
   for (let kill = 0; kill < KILLS; kill++) {
     await untilGrown(flowing, 20);
     await pause(Math.random() * 400);
@@ -149,6 +150,7 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
       await pause(Math.random() * 300);
     }
     await node.kill();
+    hasLeftPack ||= readdirSync(join(data, 'journal')).some(parsePackName);
     await node.start(1 + ((kill >> 1) % 2));
   }
   await untilGrown(flowing, 20);
@@ -158,7 +160,7 @@ test(`nothing that was acknowledged is lost over ${KILLS} kills`, async (t) => {
   t.deepEqual([...flowing.failures, ...trickling.failures], [], 'the producers outlived all kills');
   await checkAll(t, client, 'flow', flowing.acked);
   await checkAll(t, client, 'wide', trickling.acked);
-  t.is(JSON.parse(readFileSync(join(data, 'node.json'), 'utf8')).format, FEATURES.packs.format);
+  t.true(hasLeftPack, 'a kill has left a pack');
   const { parts } = await link.call({ call: 'committed', group: 'readers' });
   t.true(committing.last() > 0 && (parts[0]?.offset ?? -1) >= committing.last(), 'the offset of the group');
   link.close();

@@ -56,11 +56,10 @@ const failures: string[] = [];
 const pauses: Record<string, Record<string, string>> = {};
 const longestMs = new Map<Protocol, number>();
 
-/** Releases before 0.3.0 hand nothing over, so an upgrade from one is checked only for losses and for the order of the log. */
-async function step(title: string, change: () => Promise<void>, target?: number, isLenient = false): Promise<void> {
+async function step(title: string, change: () => Promise<void>, target?: number): Promise<void> {
   if (failures.length > 0) return;
   for (const peer of [...load.peers, ...workers.peers]) {
-    peer.isExcused = isLenient || (peer.node.id === target && !ROAMING.includes(peer.protocol));
+    peer.isExcused = peer.node.id === target && !ROAMING.includes(peer.protocol);
     peer.slowest = { ackMs: 0, deliveryMs: 0 };
   }
   const stalled = await workers.holdJobsDuring(async () => {
@@ -76,7 +75,7 @@ async function step(title: string, change: () => Promise<void>, target?: number,
       Math.round(Math.max(...staying.map(({ slowest }) => slowest[wait]))),
     );
     pauses[title][protocol] = waits.join(' / ');
-    if (!isLenient) longestMs.set(protocol, Math.max(longestMs.get(protocol) ?? 0, ...waits));
+    longestMs.set(protocol, Math.max(longestMs.get(protocol) ?? 0, ...waits));
   }
   console.log(`  load average ${loadavg()[0]?.toFixed(1)}, pauses in ms: ${JSON.stringify(pauses[title])}`);
 }
@@ -94,13 +93,11 @@ async function run(): Promise<string[]> {
   await step('no change', async () => {});
   longestMs.clear();
   if (options.from !== undefined) {
-    const { FEATURES = {} } = await import(join(options.from, 'src/model/features.ts')).catch(() => ({}));
-    const isLenient = !('handOver' in FEATURES);
     for (const node of cluster.nodes) {
       node.checkout = undefined;
-      await step(`upgrade of node ${node.id}`, () => restartInTurn(cluster, node.id), node.id, isLenient);
+      await step(`upgrade of node ${node.id}`, () => restartInTurn(cluster, node.id), node.id);
     }
-    await step('leaderships move back after the upgrade', () => leadershipsReturned(admin), undefined, isLenient);
+    await step('leaderships move back after the upgrade', () => leadershipsReturned(admin));
     await step('rebalance', rebalance);
   }
   for (let round = 1; round <= options.rounds; round++)

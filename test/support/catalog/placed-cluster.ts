@@ -1,4 +1,5 @@
 /** A cluster's metadata alone, for tests of placement. Moves finish at once. */
+
 import { applyCommand } from '../../../src/core/catalog/cluster/commands.ts';
 import { Draft } from '../../../src/core/catalog/cluster/draft.ts';
 import {
@@ -8,6 +9,7 @@ import {
   wouldRebalanceHelp,
 } from '../../../src/core/catalog/cluster/placement.ts';
 import { atOnce } from '../../../src/core/catalog/cluster/steps.ts';
+import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import { FIRST_USER_PARTITION, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
 import { ClusterState } from '../../../src/model/metadata/cluster.ts';
 
@@ -41,7 +43,16 @@ export class PlacedCluster {
   addNode(shards: number, rack = 'rack-0'): void {
     const id = (this.state.nodes.size + 1) as NodeId;
     const shardTokens = Array.from({ length: shards }, String);
-    const node = { id, name: `n${id}`, directory: '', rack, shardTokens, version: '', featureLevel: 1, endpoints: {} };
+    const node = {
+      id,
+      name: `n${id}`,
+      directory: '',
+      rack,
+      shardTokens,
+      version: '',
+      featureLevel: FEATURE_LEVEL,
+      endpoints: {},
+    };
     this.change((draft) => applyCommand(draft, { kind: 'register', node, hostCrashed: false }));
     this.setAlive(id, true);
   }

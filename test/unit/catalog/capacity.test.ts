@@ -5,6 +5,7 @@ import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { Draft } from '../../../src/core/catalog/cluster/draft.ts';
 import { planRebalance } from '../../../src/core/catalog/cluster/placement.ts';
 import { atOnce } from '../../../src/core/catalog/cluster/steps.ts';
+import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../../src/model/metadata/cluster-commands.ts';
 import type { HeapRoom } from '../../../src/model/metadata/heap-size.ts';
@@ -15,7 +16,7 @@ const DEFAULTS = { partitions: 1, settings: TOPIC_DEFAULTS, undoKeepMs: 60_000 }
 const ids = (...nodes: number[]) => nodes as NodeId[];
 
 /** One node for each limit. The functions return the fault's message, or null. */
-function clusterOf(limits: readonly (number | undefined)[], shards = 1, featureLevel = 6) {
+function clusterOf(limits: readonly (number | undefined)[], shards = 1) {
   const catalog = new Catalog();
   const rooms = new Map<number, HeapRoom>();
   const memory = { heap: largeHeap(), roomOf: (node: NodeId) => rooms.get(node) };
@@ -29,7 +30,14 @@ function clusterOf(limits: readonly (number | undefined)[], shards = 1, featureL
   const command = (given: ClusterCommand) =>
     decide({ type: 'cluster', command: given }, given.kind === 'rebalance' ? plan() : []);
   const register = (id: number, shardReplicasMax: number | undefined) => {
-    const identity = { id: id as NodeId, name: `n${id}`, directory: 'first', rack: '', version: '', featureLevel };
+    const identity = {
+      id: id as NodeId,
+      name: `n${id}`,
+      directory: 'first',
+      rack: '',
+      version: '',
+      featureLevel: FEATURE_LEVEL,
+    };
     const shardTokens = Array.from({ length: shards }, () => String(++starts));
     const node = { ...identity, shardTokens, shardReplicasMax, endpoints: {} };
     return command({ kind: 'register', node, hostCrashed: false });
@@ -112,7 +120,7 @@ test('a node over its limit blocks only the changes that add to it', (t) => {
 });
 
 test('kept topics are given up, oldest first, before a topic is refused', (t) => {
-  const { catalog, create, keep } = clusterOf([10, 10, 10], 1, 10);
+  const { catalog, create, keep } = clusterOf([10, 10, 10]);
   const kept = () => [...catalog.keptTopics()].map(({ name }) => name);
   for (const name of ['a', 'b', 'c']) create(name, 3);
   for (const name of ['b', 'a', 'c']) t.is(keep(name), null);
@@ -122,7 +130,7 @@ test('kept topics are given up, oldest first, before a topic is refused', (t) =>
   t.deepEqual(kept(), ['a', 'c']);
 });
 
-test('a node of an earlier release has no limit', (t) => {
+test('an old registration has no limit', (t) => {
   t.is(clusterOf([undefined, undefined]).create('a', 10_000), null);
 });
 

@@ -1,10 +1,10 @@
-/** An ordered topic has several partitions only while every node of the cluster can merge them. */
+/** An ordered topic can have a partition on every shard of every node. */
 import test from 'ava';
 import { decideInCluster } from '../../../actors/cluster/decisions.ts';
 import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { type CatalogChange, decideChange } from '../../../src/core/catalog/decide.ts';
 import type { Result } from '../../../src/model/faults.ts';
-import { FEATURES, type FeatureWith, FORMATS_DOCUMENTS, highestInUse, markerOf } from '../../../src/model/features.ts';
+import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
 import { parallelismOf } from '../../../src/model/ordered-topics.ts';
@@ -14,34 +14,23 @@ import { largeHeap } from '../../support/heap.ts';
 const MEMORY = { heap: largeHeap(), roomOf: () => undefined };
 const DEFAULTS = { partitions: 4, settings: TOPIC_DEFAULTS };
 
-/** One node for each feature level. The functions return the fault's code, or null. */
-function clusterOf(...levels: number[]) {
+/** The functions return the fault's code, or null. */
+function clusterOf(nodes = 0) {
   const catalog = new Catalog();
   let starts = 0;
   const commit = (decision: Result<{ readonly records: readonly Parameters<Catalog['apply']>[0][] }>) => {
     for (const record of decision.ok ? decision.value.records : []) catalog.apply(record);
     return decision.ok ? null : decision.fault.code;
   };
-  const register = (number: number, featureLevel: number) => {
+  const register = (number: number) => {
     const identity = { id: id<NodeId>(number), name: `n${number}`, directory: 'first', rack: '', version: '' };
-    const node = { ...identity, shardTokens: [String(++starts)], featureLevel, endpoints: {} };
+    const node = { ...identity, shardTokens: [String(++starts)], featureLevel: FEATURE_LEVEL, endpoints: {} };
     const command = { kind: 'register', node, hostCrashed: false } as const;
     return commit(decideInCluster(catalog, { type: 'cluster', request: 0, command }, DEFAULTS, 1, MEMORY));
   };
   const change = (given: CatalogChange) => commit(decideChange(catalog, given, DEFAULTS, 1));
-  for (const [index, level] of levels.entries()) register(index + 1, level);
+  for (let node = 1; node <= nodes; node++) register(node);
   return {
-    register,
-    mark: (feature: FeatureWith<'marker'>) => {
-      const write = {
-        type: 'writeDocuments',
-        request: 0,
-        namespace: FORMATS_DOCUMENTS,
-        writes: [markerOf(feature)],
-      } as const;
-      return commit(decideInCluster(catalog, write, DEFAULTS, 1, MEMORY));
-    },
-    format: () => highestInUse('format', catalog.shared.documents, false),
     partitions: () => catalog.topic('default')?.partitions ?? [],
     parallelism: (shards: number) => parallelismOf(catalog.shared, shards),
     create: (partitions: number, mqttPrefix = DEFAULT_TOPIC_MARK) =>
@@ -58,7 +47,7 @@ function clusterOf(...levels: number[]) {
 
 test('one coordinator can work on each shard of each node, up to 16', (t) => {
   t.deepEqual([1, 4].map(clusterOf().parallelism), [1, 4]);
-  t.deepEqual([1, 4, 8].map(clusterOf(2, 2, 2).parallelism), [3, 12, 16]);
+  t.deepEqual([1, 4, 8].map(clusterOf(3).parallelism), [3, 12, 16]);
 });
 
 test('a widened topic has a partition on every shard, whatever was created in between', (t) => {
@@ -68,25 +57,5 @@ test('a widened topic has a partition on every shard, whatever was created in be
     create(shards - 1, 'mapped');
     widen(shards);
     t.is(new Set(partitions().map((partition) => partition % shards)).size, shards);
-  }
-});
-
-test('a node of the earlier release may join until an ordered topic has several partitions', (t) => {
-  const narrow = clusterOf(2, 2);
-  narrow.create(1);
-  t.is(narrow.register(3, 1), null);
-  const wide = clusterOf(2, 2);
-  wide.create(2);
-  t.is(wide.register(3, 1), 'UNSUPPORTED_VERSION');
-});
-
-test('a marker waits for the last node, and then raises the format and keeps earlier releases out', (t) => {
-  for (const [name, row] of Object.entries(FEATURES)) {
-    if (!('marker' in row)) continue;
-    const feature = name as FeatureWith<'marker'>;
-    const { mark, register, format } = clusterOf(row.level, row.level - 1);
-    t.deepEqual([mark(feature), format()], ['UNSUPPORTED_VERSION', 1], name);
-    register(2, row.level);
-    t.deepEqual([mark(feature), format(), register(3, row.level - 1)], [null, row.format, 'UNSUPPORTED_VERSION'], name);
   }
 });
