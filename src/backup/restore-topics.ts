@@ -68,8 +68,7 @@ export async function restoreTopics(
 async function bringsConsumers(restore: Restore, topics: readonly Topic[]): Promise<boolean> {
   const { backup, cluster, run, choice } = restore;
   if (choice.consumers === false || choice.as !== undefined) return false;
-  const isDemanded = (choice.consumers ?? choice.queues ?? choice.plugins) !== undefined;
-  if (isDemanded || cluster.isSource) return true;
+  if ((choice.consumers ?? choice.queues ?? choice.plugins) !== undefined || cluster.isSource) return true;
   const { repeats, notes } = await repeatsOf(backup, cluster, run, absent(cluster, topics));
   return repeats.length + notes.length > 0;
 }

@@ -37,7 +37,7 @@ export class AdminRefusal extends CommandError {
 
   /** @param base the URL of the admin port that has sent the error. */
   constructor(error: ApiFailure, base: string) {
-    // A node of an earlier release sends no `manual`, and does not serve one.
+    // An error without `manual` does not come from a node.
     const portal = error.manual === undefined ? undefined : base;
     super(EXIT.refused, error.message, error.hint, { code: error.code, portal });
     this.details = error;
@@ -104,15 +104,19 @@ async function discover(self: Command, context: CommandContext): Promise<string>
   const ask = async (server: string, index: number): Promise<string> => {
     if (index > 0) await pause(systemClock, index * shareMs, signal);
     const url = new URL(server.includes('://') ? server : `tcp://${server}`);
-    const isSecure = TLS_ADDRESS.test(server) || !!credentials.tls;
     const connectTimeoutMs = (servers.length - index) * shareMs;
     const client = await openClient(
       { ...credentials, server, clientId: 'callboard-cli', discover: false, connectTimeoutMs, signal },
       timeoutMs <= CONNECT_MS_MAX,
     );
     const reported = await client.call({ call: 'routes', topics: [] }, { signal }).finally(() => client.close());
-    // An earlier release reports no port.
-    const { port, tls } = reported.admin ?? { port: DEFAULT_ADMIN_PORT, tls: isSecure };
+    if (reported.admin === undefined)
+      throw new CommandError(
+        EXIT.unreachable,
+        `the admin API of the node at ${hideUrlSecrets(server)} is off`,
+        "Give the URL of another node's admin port with --admin.",
+      );
+    const { port, tls } = reported.admin;
     return `${tls ? 'https' : 'http'}://${url.hostname}:${port}`;
   };
   let left = servers.length;

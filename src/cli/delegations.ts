@@ -34,8 +34,8 @@ export async function watchStoppedObjects(access: Access, limits?: CallOptions):
   return async () => {
     const after = await review(access, limits);
     if (after instanceof CallboardError) {
-      // Authentication is off, or a node runs a release that records no users.
-      if (after.code === 'INVALID_REQUEST' || after.code === 'UNKNOWN_CALL') return '';
+      // Authentication is off.
+      if (after.code === 'INVALID_REQUEST') return '';
       return `\nFailed to list the objects that have stopped: ${after.message}. Run "callboard acl delegations".`;
     }
     const { items, more } = after;

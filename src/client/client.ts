@@ -36,10 +36,8 @@ import type { JobsHost } from './jobs/host.ts';
 import { JOBS_OPTIONS, Jobs } from './jobs/jobs.ts';
 import type { JobsOptions, JobTypes, UntypedJobs } from './jobs/types.ts';
 import { DEDUPLICATION_MISTAKES, type OutgoingMessage, type Sent } from './message.ts';
-import { bareUrls } from './network/address.ts';
 import { configuredServers, followEndpoint } from './network/bootstrap.ts';
 import type { CallOptions } from './network/call.ts';
-import { withFormerPort } from './network/former-port.ts';
 import { loginOf } from './network/login.ts';
 import { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { RouteMonitor } from './network/route-monitor.ts';
@@ -127,12 +125,7 @@ export async function openClient(options: ConnectOptions, hasDeadline: boolean):
   const scheme = schemeOf(servers, Boolean(options.tls));
   const transport =
     options.transport ?? (await loadTransport(scheme, typeof options.tls === 'object' ? options.tls : {}));
-  const clock = options.clock ?? systemClock;
-  const world: World = {
-    transport: servers.some((server) => bareUrls.has(server)) ? withFormerPort(transport, clock) : transport,
-    clock,
-    random: options.random ?? systemRandom,
-  };
+  const world: World = { transport, clock: options.clock ?? systemClock, random: options.random ?? systemRandom };
   const connection = new ReconnectingConnection({
     world,
     ...bootstrap,
@@ -480,7 +473,6 @@ export class Client {
     const connection = this.#connection;
     const topics = this.#topics;
     let producer: Producer | undefined;
-    let scheduler: ScheduleSender | undefined;
     const holders: JobsHost['holders'] = new Map();
     this.#jobsHost ??= {
       connection,
@@ -494,7 +486,6 @@ export class Client {
         (producer ??= this.#keep(
           new Producer(connection, topics, { createTopics: false }, this.#forget, undefined, holders),
         )),
-      scheduler: () => (scheduler ??= new ScheduleSender(connection, topics, { createTopics: false })),
       reader: (options) => new Reader(this.#newConnection, topics, options, ignore),
       worker: (options, hooks) => {
         this.#checkMayConsume();

@@ -2,7 +2,6 @@
 
 import { sectionOfError } from '../model/error-sections.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
-import { notSupported } from '../model/features.ts';
 import { isInstance, thrownMessage } from './thrown.ts';
 
 /** Codes for errors that originate in the client. */
@@ -108,11 +107,7 @@ export class CallboardError extends Error {
 
   /** Converts a fault returned by the node. */
   static from(refusal: Fault): CallboardError {
-    // That is how a node of 0.5.0 refuses a dry run.
-    if (refusal.message === 'unknown field "validateOnly"') return CallboardError.from(notSupported('previews'));
-    // A node of an earlier release takes a newer call for the client's mistake.
-    const hint = refusal.code === 'UNKNOWN_CALL' ? '' : refusal.hint;
-    return new CallboardError(refusal.code, refusal.message, { hint });
+    return new CallboardError(refusal.code, refusal.message, { hint: refusal.hint });
   }
 }
 

@@ -18,7 +18,6 @@ const isUnlimited = (
   action: MirrorAction,
   { trial, rewind }: MirrorOptions['promote'] & MirrorOptions['resume'],
 ): boolean => action === 'verify' || action === 'reverse' || trial === true || rewind === true;
-const NEW_FLAGS = ['dryRun', 'trial', 'rewind', 'skipSchemas'];
 /** These are repeated after a failover. */
 const REPEATABLE: readonly MirrorAction[] = ['list', 'status', 'verify', 'promote', 'pause', 'resume'];
 const RETRY_MS = 200;
@@ -109,11 +108,7 @@ export class MirrorAdmin {
     } = given ?? {};
     const deadline = performance.now() + timeoutMs;
     const limits = { ...(signal && { signal }), timeoutMs: Math.min(timeoutMs, TIMEOUT_MS) };
-    // A node of 0.5.0 would refuse even a new flag that is false.
-    const json = JSON.stringify(options, (key, value) =>
-      NEW_FLAGS.includes(key) && value === false ? undefined : value,
-    );
-    const first = { call: 'mirror', action, name, options: json } as const;
+    const first = { call: 'mirror', action, name, options: JSON.stringify(options) } as const;
     for (let job: string | undefined; ; ) {
       try {
         const request = job === undefined ? first : ({ ...first, action: 'wait', options: '{}', job } as const);

@@ -3,8 +3,7 @@
 import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
-import { TOPICS_BY_ID } from '../protocols/native/calls/hello.ts';
-import { CallboardError, toError } from './errors.ts';
+import { CallboardError } from './errors.ts';
 import type { CallLimits } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { abortable, ignore, withinTime } from './wait.ts';
@@ -80,14 +79,8 @@ export class Topics {
   async namesOf(wanted: Iterable<TopicId>, options: CallLimits = {}): Promise<Map<TopicId, string>> {
     const ids = new Set(wanted);
     if (ids.size === 0) return new Map();
-    const all = () => this.#connection.call({ call: 'topics' }, options);
-    const isSelective = ids.size <= NAMES_PER_REQUEST_MAX && this.#connection.greeting?.features.includes(TOPICS_BY_ID);
-    // After a reconnection, the request may reach a node of an earlier release.
-    const { topics } = await (isSelective
-      ? this.#connection
-          .call({ call: 'topics', ids: [...ids] }, options)
-          .catch((error) => (toError(error).code === 'INVALID_REQUEST' ? all() : Promise.reject(error)))
-      : all());
+    const selection = ids.size <= NAMES_PER_REQUEST_MAX && { ids: [...ids] };
+    const { topics } = await this.#connection.call({ call: 'topics', ...selection }, options);
     return new Map(topics.filter(({ id }) => ids.has(id)).map(({ id, name }) => [id, name]));
   }
 

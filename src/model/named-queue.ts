@@ -4,13 +4,12 @@
  */
 
 import type { Principal } from './access.ts';
-import type { Timestamp, TopicId } from './ids.ts';
+import type { Timestamp } from './ids.ts';
 import type { Documents, MetadataDocument } from './metadata/documents.ts';
 import {
   type Backoff,
   QUEUE_DEFAULTS,
   type QueueRef,
-  type QueueReport,
   type QueueSettings,
   wholeQueueSettingIn,
 } from './queue.ts';
@@ -95,10 +94,6 @@ export const WHOLE_BACKLOG = { timestamp: 0 as Timestamp } as const;
 
 /** In the handshake: the node honours or refuses the start position of an indexed queue. The 0.6.0 client reads it. */
 export const INDEXED_START = 'indexedStart';
-
-/** A start position matters only if it does. */
-export const addsTopic = (parts: readonly QueueReport[], topics: readonly TopicId[] = []): boolean =>
-  topics.some((topic) => !parts.some(({ bindings }) => bindings.includes(topic)));
 
 /** @param name a queue or a consumer group. */
 export const retryTopicOf = (name: string): string => `${name}.retry`;

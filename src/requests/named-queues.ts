@@ -98,7 +98,7 @@ export type NamedQueueReply =
       readonly call: 'queueDefinitions';
       readonly definitions: readonly QueueDefinition[];
       /** The broker's time in Unix ms, by which finished jobs age. */
-      readonly now?: number;
+      readonly now: number;
       /** For a request with `name`, once all nodes have the feature `ownedJobs`. */
       readonly ownedJobs?: { readonly delayMsMax: number };
       /** Likewise for the feature `jobQuestions`. */

@@ -33,7 +33,7 @@ export async function withTemporaryTopic(
       if (topic.settings.protected)
         await client.admin().alterTopic(name, { ...limits, settings: { protected: false } });
       await client.admin().deleteTopic(name, limits);
-      // Kept for undo, the messages would fill the disk. An earlier release has no list.
+      // Kept for undo, the messages would fill the disk.
       const { undo } = client.admin();
       for (const { id, subject } of await undo.list(limits).catch(() => []))
         if (subject === name) await undo.forget(id, limits);

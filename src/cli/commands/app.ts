@@ -118,7 +118,7 @@ function detailsText(app: AppDetails): string {
   ].join('\n\n');
 }
 
-/** A node of an earlier release has no such list, and the change itself reports any other failure. */
+/** A failure matters only to a dry run, because the change itself reports it. */
 async function affected(self: Command, context: CommandContext, name: string, grant?: string): Promise<string[]> {
   type Listed = { items: { description: string }[]; total: number };
   const path = `${pathOf(name)}/affected`;

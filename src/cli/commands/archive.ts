@@ -1,7 +1,7 @@
 /** `callboard archive`: finds, downloads and restores archived messages. */
 
 import type { Command } from 'commander';
-import { impactUnknown, sumOfImpacts } from '../../model/dependents.ts';
+import { sumOfImpacts } from '../../model/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { printable } from '../../model/printable.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
@@ -142,7 +142,7 @@ function restore(context: CommandContext): Command {
       if (into === topic) filter.to = Math.min(Number(filter.to ?? Date.now()), Date.now());
       let [restored, impact] = [0, NO_IMPACT];
       for (let cursor: string | null | undefined; cursor !== null; ) {
-        const page: { restored: number; cursor: string | null; impact?: Impact } = await callAdmin(
+        const page: { restored: number; cursor: string | null; impact: Impact } = await callAdmin(
           self,
           context,
           'POST',
@@ -150,7 +150,7 @@ function restore(context: CommandContext): Command {
           { ...filter, into, dryRun, cursor, limit: PAGE_MESSAGES },
         );
         restored += page.restored;
-        impact = sumOfImpacts([impact, page.impact ?? impactUnknown(new Error('the node runs an earlier release'))]);
+        impact = sumOfImpacts([impact, page.impact]);
         cursor = page.cursor;
       }
       const what = `${restored} message${restored === 1 ? '' : 's'} into ${into}.`;

@@ -10,8 +10,7 @@ import { parseCount } from '../parse.ts';
 
 interface ClusterAudit {
   readonly items: readonly AuditEntry[];
-  /** Absent if the node runs release 0.3.0 or earlier, and lists only its own entries. */
-  readonly missing?: readonly { readonly node: number; readonly reason: string }[];
+  readonly missing: readonly { readonly node: number; readonly reason: string }[];
 }
 
 export function auditCommand(context: CommandContext): Command {
@@ -31,18 +30,16 @@ export function auditCommand(context: CommandContext): Command {
           await client.call({ call: 'describeCluster' }, limits),
         ] as const,
     );
-    let problem = 'its admin API is of an earlier release';
     try {
       if (nodes.length <= 1) return entries.map((entry) => ({ ...entry, node }));
       const { items, missing } = await callAdmin<ClusterAudit>(self, context, 'GET', '/audit', { limit });
-      for (const { node, reason } of missing ?? []) warn(`the entries of node ${node} are missing (${reason})`);
-      if (missing !== undefined) return items.toReversed();
+      for (const { node, reason } of missing) warn(`the entries of node ${node} are missing (${reason})`);
+      return items.toReversed();
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
-      problem = error.message;
+      warn(`these are the entries of one node only: ${error.message}`);
+      return entries;
     }
-    warn(`these are the entries of one node only: ${problem}`);
-    return entries;
   }
 
   return withAdminUrl(self.option('--count <n>', 'number of entries, up to 1000', '100')).action(async () => {

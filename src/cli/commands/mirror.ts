@@ -49,7 +49,7 @@ async function run<T>(self: Command, context: CommandContext, work: Work<T>, tex
   return result;
 }
 
-/** A result has no impact if the command concerns no topic, or if a node of 0.5.0 has run it. */
+/** A result has no impact if the command concerns no topic. */
 function printChange(self: Command, context: CommandContext, result: Partial<MirrorPreview>, text: string): void {
   const { impact } = result;
   if (impact === undefined) print(context, globalsOf(self, context).json, result, () => text);

@@ -39,7 +39,7 @@ function list(context: CommandContext): Command {
 const emptyText = (keepMs: number): string =>
   keepMs > 0
     ? `There is nothing that you can undo. An action is kept for ${showTime(keepMs)}.`
-    : 'Undo is off, so every action is final. To switch it on, set undo.keepMs above 0.';
+    : 'Undo is off, so every action is final. Set undo.keepMs to switch it on.';
 
 const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplying }: Undoable): Row => ({
   id,

@@ -7,7 +7,6 @@ import {
   REQUEST_ID,
   REQUEST_ID_CHARS_MAX,
 } from '../../model/actor-requests.ts';
-import { notSupported } from '../../model/features.ts';
 import {
   ACTOR_KEY_HELP,
   type ActorSnapshot,
@@ -93,14 +92,6 @@ const AFTER_TIMEOUT = {
   change: `The change may still take effect within ${CHANGE_VALID_MS / 1_000} s. Check "callboard plugin list" and the actor's state.`,
 };
 
-interface IdCheck {
-  /** The answer holds until the cluster is replaced. */
-  readonly generation: number;
-  readonly refusal: Promise<CallboardError | null>;
-  /** The messages that wait for the answer. */
-  waiting: number;
-}
-
 interface OpenList {
   /** The cluster, the topic and the prefix. */
   readonly subject: string;
@@ -112,8 +103,6 @@ interface OpenList {
 const OPEN_LIST_MS = 30_000;
 /** Each connection's latest list that has more pages. The garbage collector frees one that is not continued. */
 const openLists = new WeakMap<ReconnectingConnection, WeakRef<OpenList>>();
-
-const idChecks = new WeakMap<ReconnectingConnection, IdCheck>();
 
 /** The keyed actors of one plugin. A value that is neither text nor bytes is sent as JSON. */
 export class Actors<State = unknown> {
@@ -135,7 +124,7 @@ export class Actors<State = unknown> {
     checkOptions(this.#host.connection.reporter, 'actors.send()', options, SEND_OPTIONS);
     const { requestId, headers = [], ...rest } = options ?? {};
     const message = { ...rest, ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
-    return (await this.#afterIdCheck(requestId, () => this.#host.send(message)).catch(this.#explain)) as ActorSent;
+    return (await this.#host.send(message).catch(this.#explain)) as ActorSent;
   }
 
   /**
@@ -151,7 +140,7 @@ export class Actors<State = unknown> {
       throw invalid(`replyTo must be ${reply} or ${reply}.ANYTHING, not ${rest.replyTo}`);
     const message = { ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
     const hint = requestId === undefined ? AFTER_TIMEOUT.ask : AFTER_TIMEOUT.identified;
-    return this.#afterIdCheck(requestId, () => this.#request(message, rest, hint));
+    return this.#request(message, rest, hint);
   }
 
   /**
@@ -259,27 +248,6 @@ export class Actors<State = unknown> {
     return { topic: actorTopicsOf(this.name).inbox, key, value: validated(() => payloadOf(value, 'value')) };
   }
 
-  /**
-   * Before the first message with a request id, asks whether the cluster honours those. Later messages wait for the answer
-   * too, so that they keep their order.
-   */
-  async #afterIdCheck<T>(requestId: string | undefined, send: () => Promise<T>): Promise<T> {
-    const { connection } = this.#host;
-    const { generation } = connection.cluster;
-    let check = idChecks.get(connection);
-    if (requestId !== undefined && check?.generation !== generation) {
-      const passed = checkActors(connection, { name: this.name, action: 'requestIds' });
-      check = { generation, refusal: passed.then(() => null, toError), waiting: 0 };
-      idChecks.set(connection, check);
-    } else if (!check?.waiting) return send();
-    check.waiting++;
-    const refusal = await check.refusal;
-    check.waiting--;
-    if (refusal !== null) idChecks.delete(connection);
-    if (refusal !== null && requestId !== undefined) throw refusal;
-    return send();
-  }
-
   async #request(message: OutgoingMessage, options: RequestOptions, hint: string): Promise<ReceivedMessage> {
     const { topics } = this.#host;
     // A request would create the topics of a misspelt name.
@@ -365,7 +333,5 @@ export async function checkActors(
   request: Omit<CheckActorsRequest, 'call'>,
   options?: CallOptions,
 ): Promise<void> {
-  await caller.call({ call: 'checkActors', ...request }, options).catch((error: unknown) => {
-    throw toError(error).code === 'UNKNOWN_CALL' ? CallboardError.from(notSupported('actorRecords')) : error;
-  });
+  await caller.call({ call: 'checkActors', ...request }, options);
 }

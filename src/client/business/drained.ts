@@ -102,19 +102,15 @@ async function isUnread(client: Client, topic: string): Promise<boolean> {
 
 /** Asks the broker about the consumers that this user's lists leave out. */
 async function leftForOthers(client: Client, name: string, losesRetries: boolean): Promise<string[]> {
-  const described = await client.call({ call: 'describeTopic', name, unconsumed: true }).catch((error) => {
-    // An earlier release does not know the field.
-    if (error instanceof CallboardError && error.code === 'INVALID_REQUEST') return null;
-    throw error;
-  });
-  for (const part of described?.partitions ?? []) {
+  const described = await client.call({ call: 'describeTopic', name, unconsumed: true });
+  for (const part of described.partitions) {
     if ('fault' in part) throw CallboardError.from(part.fault);
     if (await hasMessages(client, name, part, part.unconsumed ?? part.appended))
       return [
         `an MQTT session, an AMQP queue, or a group or queue that this user cannot see has not consumed all of ${name}`,
       ];
   }
-  if (!losesRetries || !described?.hasHiddenRetries) return [];
+  if (!losesRetries || !described.hasHiddenRetries) return [];
   return [
     `retries or dead letters may be left; to check them, this user needs the describe right on all groups and queues of ${name}, and on their retry and dead-letter topics`,
   ];

@@ -4,9 +4,7 @@
  * resumes at each stream's fetch offset.
  */
 
-import { markFilter } from '../../model/filter/filter.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import { RACK_READS } from '../../requests/cluster.ts';
 import type { FetchReply, FetchRequest, Reply } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
@@ -197,8 +195,8 @@ export class Fetcher {
     return {
       call: 'fetch',
       session: session.number,
-      ...(filter && session.number === 0 && { filter: markFilter(filter) }),
-      ...(rack && session.number === 0 && connection.greeting?.features.includes(RACK_READS) && { rack }),
+      ...(filter && session.number === 0 && { filter }),
+      ...(rack && session.number === 0 && { rack }),
       ...session.change(wanted, partBytes),
       bytesMin: isBulk ? bytesMax : 1,
       bytesMax,

@@ -1,6 +1,6 @@
 /** The `filter` option of readers, consumers and queues. */
 
-import { compileFilter, headerSetFilter, markFilter } from '../../model/filter/filter.ts';
+import { compileFilter, headerSetFilter } from '../../model/filter/filter.ts';
 import { CallboardError } from '../errors.ts';
 
 /**
@@ -27,9 +27,6 @@ export function filterExpression(filter: MessageFilter = ''): string {
     });
   return expression;
 }
-
-export const withMarkedFilter = <Settings extends { readonly filter?: string }>(settings: Settings): Settings =>
-  typeof settings.filter === 'string' ? { ...settings, filter: markFilter(settings.filter) } : settings;
 
 function setsExpression(filter: Exclude<MessageFilter, string>): string {
   const { tags, headers, ...unknown } = filter ?? {};

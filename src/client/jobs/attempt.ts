@@ -1,6 +1,5 @@
 /** One attempt at a job: what its handler gets, and the report that goes with each settlement. */
 
-import { notSupported } from '../../model/features.ts';
 import { DEFAULT_JOB_NAME, headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
 import { headerNumber, PROPERTY } from '../../model/properties.ts';
@@ -13,7 +12,7 @@ import type { World } from '../ports.ts';
 import { errorText } from '../queue/content.ts';
 import { jobIdOf } from '../queue/entries.ts';
 import type { AttemptReport } from '../queue/job-lookup.ts';
-import { amendSettlements, type QueueMessage, reportsStarts } from '../queue/queue-message.ts';
+import { amendSettlements, type QueueMessage } from '../queue/queue-message.ts';
 import { type Decision, wasOvertaken, wasReplaced, wasReportRefused } from '../queue/settler.ts';
 import type { Reporter } from '../reporter.ts';
 import { isInstance, thrownMessage, thrownStack } from '../thrown.ts';
@@ -142,7 +141,6 @@ export class Attempt implements RunningJob {
     const ms = Math.ceil(duration('delayMs', delayMs));
     if (ms > LEASE_MS_MAX)
       throw new CallboardError('INVALID_OPTION', `a job can be postponed by at most 7 days, not ${delayMs}`);
-    if (!reportsStarts(this.message)) throw CallboardError.from(notSupported('ownedJobs'));
     this.#postponedMs = ms;
     throw new CallboardError('ABORTED', `job ${this.id} is postponed`, { hint: 'Let the handler end.' });
   };

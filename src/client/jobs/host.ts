@@ -6,7 +6,6 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import type { Producer } from '../producer/producer.ts';
 import type { JobHolders } from '../producer/sender.ts';
 import type { QueueConsumer, QueueOptions, WorkerHooks } from '../queue/queue-consumer.ts';
-import type { ScheduleSender } from '../queue/schedule-sender.ts';
 import type { Topics } from '../topics.ts';
 
 export interface JobsHost {
@@ -17,9 +16,8 @@ export interface JobsHost {
   readonly closed: AbortSignal;
   checkOpen(): void;
   newConnection(): ReconnectingConnection;
-  /** These two are shared by all job queues. They run no interceptors, and create no topics. */
+  /** Shared by all job queues. It runs no interceptors, and creates no topics. */
   producer(): Producer;
-  scheduler(): ScheduleSender;
   /** Filled by that producer. */
   readonly holders: JobHolders;
   reader(options: ReaderOptions): Reader;

@@ -291,7 +291,6 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
       );
     const guarded = this.#guarded(`the listener for ${event}`, listener);
     await this.#ready({});
-    if (event !== 'completed') await this.#sender.check(0, true);
     return this.#events.subscribe(event, guarded);
   }
 
@@ -462,22 +461,18 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     this.#host.checkOpen();
     const add = async (): Promise<Job[]> => {
       await this.#setUp(jobs.reduce((most, { priority }) => Math.max(most, priority), 0));
-      const delayMs = jobs.reduce((most, job) => Math.max(most, job.delayMs), 0);
-      const isOwned = await this.#sender.check(
-        delayMs,
-        jobs.some(({ replace }) => replace),
-      );
+      await this.#setup.checkDelay(jobs.reduce((most, { delayMs }) => Math.max(most, delayMs), 0));
       signal?.throwIfAborted();
-      return Promise.all(jobs.map((job) => this.#add(job, signal, isOwned)));
+      return Promise.all(jobs.map((job) => this.#add(job, signal)));
     };
     return this.#limited(this.#host.track(add()), options);
   }
 
-  async #add(job: Prepared, signal: AbortSignal | undefined, isOwned: boolean): Promise<Job> {
+  async #add(job: Prepared, signal: AbortSignal | undefined): Promise<Job> {
     const { id, message, hasOwnId, replace, delayMs } = job;
     const send = (final: OutgoingMessage): Promise<Addition> =>
       this.#againIfGone(
-        () => this.#sender.send(final, { hasOwnId, replace, delayMs, signal }, isOwned),
+        () => this.#sender.send(final, { hasOwnId, replace, delayMs, signal }),
         () => this.#setUp(0),
       );
     const { holder, place } = await interceptSend(this.#interceptors, message, send);

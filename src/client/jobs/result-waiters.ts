@@ -10,7 +10,6 @@ import type { JobPlace } from '../../requests/queues.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { type Draft, heldEntry } from '../queue/entries.ts';
 import { describeJob, findEarlierJob, findJobs } from '../queue/job-lookup.ts';
-import { ownedJobsOf } from '../queue/owned-jobs.ts';
 import { QueueView } from '../queue/queue-view.ts';
 import { ignore, onAbort } from '../wait.ts';
 import type { JobsHost } from './host.ts';
@@ -178,7 +177,6 @@ export class ResultWaiters {
     const { clock } = connection.options.world;
     const startedMs = clock.monotonicMs();
     const view = await QueueView.open(connection, topics, this.#name, {});
-    const mayWatch = (await ownedJobsOf(connection, this.#name)) !== undefined;
     const found = await findJobs(view, [...new Set([...waiters].map(({ id }) => id))], { isAwaited: true });
     for (const waiter of waiters) {
       const latest = found.get(waiter.id);
@@ -195,7 +193,7 @@ export class ResultWaiters {
       else if (draft === undefined || isFinished(draft)) this.#settle(waiter, draft);
       else {
         const { topic, partition, offset } = draft.message;
-        const id = mayWatch && offset >= 0 ? topics.known(topic)?.id : undefined;
+        const id = offset >= 0 ? topics.known(topic)?.id : undefined;
         if (id === undefined) this.#lookUpLater(waiter);
         else this.#watch(waiter, { topic: id, partition: partition as PartitionIndex, offset: offset as Offset });
       }

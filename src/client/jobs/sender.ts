@@ -1,22 +1,18 @@
 /**
  * Adds jobs. Each is a record of the queue's topic. If its id is the caller's, the queue must say whether that id was
  * free, which usually comes with the producer's response.
- * While a node runs 0.3.0, such jobs go to the queue's coordinator instead, and delayed ones to a scheduler.
  */
 
-import { notSupported } from '../../model/features.ts';
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
 import { JOB, JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
-import { contentBytes, type MessageContent } from '../../model/message.ts';
-import { showTime } from '../../model/units.ts';
+import { contentBytes } from '../../model/message.ts';
 import type { JobPlace } from '../../requests/queues.ts';
-import { aborted, CallboardError, toError } from '../errors.ts';
+import { aborted, type CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
 import { SharedSender } from '../producer/shared-sender.ts';
 import { contentOf } from '../queue/content.ts';
-import { ownedJobsOf } from '../queue/owned-jobs.ts';
 import type { JobsHost } from './host.ts';
 
 export interface AddOptions {
@@ -35,22 +31,13 @@ export interface Addition {
 
 interface Waiting extends AddOptions {
   readonly message: OutgoingMessage;
-  readonly content: MessageContent;
-  readonly isOwned: boolean;
+  readonly bytes: number;
   resolve(addition: Addition): void;
   reject(error: CallboardError): void;
 }
 
 const REQUEST_BYTES = 512 * KIB;
 const HOME = 0 as PartitionIndex;
-/** One job can cause these, and the broker then refuses its whole request. */
-const RESENT_ALONE: readonly CallboardError['code'][] = [
-  'DELAY_TOO_LONG',
-  'BATCH_TOO_LARGE',
-  'FRAME_TOO_LARGE',
-  'INVALID_RECORD',
-  'REJECTED_RECORD',
-];
 
 export class JobSender {
   /** False once the queue is known to promise no order. */
@@ -66,37 +53,19 @@ export class JobSender {
     this.#name = name;
   }
 
-  /** Resolves with whether the queue owns its jobs. @throws CallboardError if it cannot take jobs with these options. */
-  async check(delayMs: number, replace: boolean): Promise<boolean> {
-    const { connection } = this.#host;
-    let owned = await ownedJobsOf(connection, this.#name);
-    if (delayMs > (owned?.delayMsMax ?? Infinity)) owned = await ownedJobsOf(connection, this.#name, true);
-    if (owned === undefined && replace) throw CallboardError.from(notSupported('ownedJobs'));
-    if (owned === undefined || delayMs <= owned.delayMsMax) return owned !== undefined;
-    throw new CallboardError(
-      'DELAY_TOO_LONG',
-      `the delay is ${showTime(delayMs)}; the limit is ${showTime(owned.delayMsMax)}`,
-    );
-  }
-
   /** A job whose signal has aborted is not sent. */
-  async send(given: OutgoingMessage, options: AddOptions, isOwned: boolean): Promise<Addition> {
-    const host = this.#host;
+  async send(given: OutgoingMessage, options: AddOptions): Promise<Addition> {
     const { hasOwnId, delayMs, signal } = options;
-    const message = isOwned && (hasOwnId || delayMs > 0) ? withOptions(given, options) : given;
+    const message = hasOwnId || delayMs > 0 ? withOptions(given, options) : given;
     // A job without an id needs no round, but must not overtake the jobs that are waiting for one.
-    if (hasOwnId || (isOwned && this.#waiting.size > 0))
+    if (hasOwnId || this.#waiting.size > 0)
       return new Promise((resolve, reject) => {
-        const content = contentOf(message, host.connection.reporter);
-        this.#waiting.push({ ...options, message, content, isOwned, resolve, reject });
+        const bytes = contentBytes(contentOf(message, this.#host.connection.reporter));
+        this.#waiting.push({ ...options, message, bytes, resolve, reject });
         if (!this.#isSending) void this.#drain();
       });
-    if (delayMs > 0 && !isOwned) {
-      await host.scheduler().send({ ...message, partition: HOME }, { delayMs });
-      return { holder: null };
-    }
     const sent = await this.#store(message, this.isOrdered, signal);
-    return { holder: null, place: isOwned ? this.#placeOf(sent) : undefined };
+    return { holder: null, place: this.#placeOf(sent) };
   }
 
   #store(message: OutgoingMessage, keepsOrder: boolean, signal?: AbortSignal): Promise<Sent> {
@@ -117,15 +86,13 @@ export class JobSender {
     await new Promise<void>((resolve) => this.#host.connection.options.world.clock.soon(resolve));
     while (this.#waiting.size > 0) {
       const jobs: Waiting[] = [];
-      const { isOwned } = this.#waiting.peek() as Waiting;
-      for (let bytes = 0; jobs.length < JOBS_PER_REQUEST_MAX && bytes < REQUEST_BYTES; ) {
-        if (this.#waiting.peek()?.isOwned !== isOwned) break;
+      for (let bytes = 0; this.#waiting.size > 0 && jobs.length < JOBS_PER_REQUEST_MAX && bytes < REQUEST_BYTES; ) {
         const job = this.#waiting.shift() as Waiting;
         if (job.signal?.aborted) job.reject(aborted(job.signal));
         else jobs.push(job);
-        bytes += contentBytes(job.content);
+        bytes += job.bytes;
       }
-      if (jobs.length > 0) await (isOwned ? this.#produce(jobs) : this.#request(jobs));
+      if (jobs.length > 0) await this.#produce(jobs);
     }
     this.#isSending = false;
   }
@@ -160,25 +127,6 @@ export class JobSender {
         stored.map(([job]) => job),
         toError(error),
       );
-    }
-  }
-
-  async #request(jobs: readonly Waiting[]): Promise<void> {
-    const { connection, topics } = this.#host;
-    try {
-      const { added, tokens } = await connection.call({
-        call: 'addJobs',
-        queue: { name: this.#name },
-        topic: (await topics.resolve(this.#name)).id,
-        messages: jobs.map(({ content }) => content),
-        delaysMs: jobs.map(({ delayMs }) => delayMs),
-      });
-      for (const [index, job] of jobs.entries()) job.resolve({ holder: added[index] ? null : (tokens?.[index] ?? '') });
-    } catch (thrown) {
-      const error = toError(thrown);
-      if (jobs.length === 1 || !RESENT_ALONE.includes(error.code)) return this.#fail(jobs, error);
-      await this.#request(jobs.slice(0, jobs.length >> 1));
-      await this.#request(jobs.slice(jobs.length >> 1));
     }
   }
 

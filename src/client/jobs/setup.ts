@@ -2,16 +2,15 @@
 
 import { inspect } from 'node:util';
 import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
-import { keepSettingIn } from '../../model/kept-jobs.ts';
 import type { QueueDefinition } from '../../model/named-queue.ts';
 import type { QueueSettings } from '../../model/queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
 import { checkName, ERASE_WITHIN_MS_MIN } from '../../model/topic.ts';
+import { showTime } from '../../model/units.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { duration } from '../options.ts';
 import { ensureJobTopic } from '../queue/ensure-topic.ts';
-import { requireOwnedJobs } from '../queue/owned-jobs.ts';
 import { differing, reportChanges, withDefaults } from '../queue/settings-change.ts';
 import { queueSettingsOf } from '../settings.ts';
 import type { JobsHost } from './host.ts';
@@ -52,6 +51,7 @@ export class Setup {
   readonly #settings: Partial<QueueSettings>;
   readonly #resultsMs: number | undefined;
   readonly #eraseWithinMs: number | undefined;
+  #delayMsMax = 0;
   #current: { readonly generation: number; readonly done: Promise<QueueDefinition | undefined> } | null = null;
 
   constructor(
@@ -103,18 +103,31 @@ export class Setup {
     this.#current = null;
   }
 
+  /** Call after {@link ready}. @throws CallboardError DELAY_TOO_LONG */
+  async checkDelay(delayMs: number): Promise<void> {
+    // The limit may have been raised since the node last reported it.
+    if (delayMs > this.#delayMsMax) await this.#describe();
+    if (delayMs > this.#delayMsMax)
+      throw new CallboardError(
+        'DELAY_TOO_LONG',
+        `the delay is ${showTime(delayMs)}; the limit is ${showTime(this.#delayMsMax)}`,
+      );
+  }
+
+  /** Fetches the queue's definition, and notes the limit on delays that comes with it. */
+  async #describe(): Promise<QueueDefinition | undefined> {
+    const { definitions, ownedJobs } = await this.#host.connection.call({ call: 'queueDefinitions', name: this.#name });
+    this.#delayMsMax = ownedJobs?.delayMsMax ?? 0;
+    return definitions[0];
+  }
+
   async #run(): Promise<QueueDefinition | undefined> {
     const { connection, topics } = this.#host;
     const name = this.#name;
     const checked = checkName('topic', name);
     if (!checked.ok) throw CallboardError.from(checked.fault);
     const admin = new Admin(connection, topics);
-    if (this.#eraseWithinMs !== undefined) await requireOwnedJobs(connection, name, 'erasure');
-    if (keepSettingIn(this.#settings) !== undefined) await requireOwnedJobs(connection, name);
-    const [[current], [topic]] = await Promise.all([
-      connection.call({ call: 'queueDefinitions', name }).then(({ definitions }) => definitions),
-      topics.existing([name]),
-    ]);
+    const [current, [topic]] = await Promise.all([this.#describe(), topics.existing([name])]);
     const isNew = current === undefined || current.kind === 'unused';
     if (!isNew && !current.settings.jobs)
       throw new CallboardError(
@@ -123,12 +136,7 @@ export class Setup {
       );
     const wanted = withDefaults(name, { ...this.#settings, jobs: true }, current);
     const changed = differing(wanted, current?.settings ?? {});
-    // A node of an earlier release refuses the names of the keep limits, even with their defaults.
-    const settings = Object.fromEntries(
-      Object.entries(wanted).filter(
-        ([key]) => changed.some((one) => one === key) || (isNew && !key.startsWith('keep')),
-      ),
-    );
+    const settings = isNew ? wanted : Object.fromEntries(changed.map((key) => [key, wanted[key]]));
     const hasOptions = Object.keys(this.#settings).length > 0 || (this.#resultsMs ?? this.#eraseWithinMs) !== undefined;
     if (current === undefined && topic?.settings.keepUnconsumed && !hasOptions) return undefined;
     const explain = (error: unknown): never => {

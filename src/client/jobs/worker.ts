@@ -111,7 +111,7 @@ export class JobRunner implements WorkerHooks {
     Object.assign(error, { job: { id, name, attempt, isFinal } });
   }
 
-  /** Without the watch, as in a cluster that is being upgraded, a job learns of its cancellation at the next renewal. */
+  /** Without the watch, a job would learn of its cancellation only at the next renewal. */
   received(messages: readonly QueueMessage[], connection: ReconnectingConnection): void {
     this.#watch ??= new JobWatch(connection, this.#name, false);
     for (const message of messages) this.#unwatched.push(message);

@@ -4,16 +4,13 @@ import { hideUrlSecrets } from '../../model/printable.ts';
 import { CallboardError } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 
-export const PORT_DEFAULT = 7625;
+const PORT_DEFAULT = 7625;
 /** RFC 6455, section 3. */
 const WEBSOCKET_PORTS: Readonly<Record<string, number>> = { ws: 80, wss: 443 };
 const PATH = /^\/[^\s#]*$/;
 /** A server of a list that has a user name or a password before its host. */
 const LOGIN = /(^|,)\s*\w+:\/\/[^/?#]*@/;
 const NO_LOGIN = 'it must not contain a user or password; give them as options';
-
-/** The results of {@link parseServer} for WebSocket URLs that have neither a port nor a path. */
-export const bareUrls = new WeakSet<ServerAddress>();
 
 /**
  * Reads `host`, `host:port`, `[v6]` or `[v6]:port`, optionally after a scheme such as `tls://`; the port defaults to 7625.
@@ -33,7 +30,6 @@ export function parseServer(text: string): ServerAddress {
   if (path !== undefined && !isWebSocket(server)) throw invalid(text, 'only ws:// and wss:// URLs can have a path');
   if (path?.includes('#')) throw invalid(text, 'it must not have a fragment; write # as %23');
   if (!hasValidPath(server)) throw invalid(text, 'it must not contain white space; write a space as %20');
-  if (isWebSocket(server) && digits === undefined && path === undefined) bareUrls.add(server);
   return server;
 }
 

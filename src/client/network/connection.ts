@@ -4,6 +4,7 @@
  */
 
 import { REQUESTS_IN_FLIGHT_MAX, STOPPING_MS_MAX } from '../../model/limits.ts';
+import { printable } from '../../model/printable.ts';
 import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
 import type { Reply, Request } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
@@ -17,6 +18,7 @@ import {
   type Answered,
   type Greeting,
   isProgressNotice,
+  isTooOld,
   measureResponse,
   readGreeting,
   readResponse,
@@ -72,7 +74,7 @@ interface Pending extends Entry {
 const SILENT_CORRELATION = 0xffff_ffff;
 /** Interval between checks for overdue responses. */
 const SWEEP_MS = 1_000;
-/** Release 0.2.0 does not say that a node is stopping, so any node that is down gets this long to respond. */
+/** A node that the cluster reports as down may still be running, and gets this long to respond. */
 const RETIRE_MS_MAX = 2_000;
 /** A socket that opens this slowly has crossed a full link. The later steps then get a multiple of its time. */
 const SLOW_OPENING_MS = 250;
@@ -216,7 +218,11 @@ export class Connection {
       return;
     }
     const { logIn, server } = this.#options;
-    const { login } = greeting.value;
+    const { login, software } = greeting.value;
+    if (isTooOld(greeting.value)) {
+      this.close(tooOld(server, software));
+      return;
+    }
     if (this.#hello !== undefined) this.link.answered(this.#hello, frame.length);
     this.#state = 'login';
     if (login !== undefined && logIn !== undefined) this.#logIn(logIn, () => this.#becomeReady(greeting.value));
@@ -379,6 +385,13 @@ export class Connection {
     return new CallboardError('DISCONNECTED', `${host}:${port}: ${why}`, { cause });
   }
 }
+
+const tooOld = ({ host, port }: ServerAddress, release: string): CallboardError =>
+  new CallboardError(
+    'UNSUPPORTED_VERSION',
+    `the node at ${host}:${port} runs ${release ? `release ${printable(release.slice(0, 40))}` : 'an earlier release'}, but this client needs 0.6.0 or later`,
+    { hint: "Upgrade all nodes of the cluster, or use the client and the command line of the node's release." },
+  );
 
 const HTTP = Buffer.from('HTTP/');
 const startsLikeHttp = (chunk: Uint8Array): boolean => HTTP.equals(chunk.subarray(0, HTTP.length));

@@ -40,7 +40,12 @@ export interface ReconnectOptions {
 }
 
 /** Waiting does not cure these, so pending calls fail at once. Reconnecting continues. */
-const LOGIN_FAULTS: readonly string[] = ['AUTHENTICATION_REQUIRED', 'AUTHENTICATION_FAILED', 'BANNED'];
+const REFUSALS: readonly string[] = [
+  'UNSUPPORTED_VERSION',
+  'AUTHENTICATION_REQUIRED',
+  'AUTHENTICATION_FAILED',
+  'BANNED',
+];
 /** A timeout counts as repeated if the previous one is no older than this, plus the request timeout. */
 const TIMEOUTS_APART_MS_MAX = 120_000;
 const REPORT_INTERVAL_MS = 30_000;
@@ -235,7 +240,7 @@ export class ReconnectingConnection implements CallChannel {
 
   #failed(error: CallboardError): void {
     this.#lastFailure = error;
-    if (LOGIN_FAULTS.includes(error.code)) this.#ready.fail(error);
+    if (REFUSALS.includes(error.code)) this.#ready.fail(error);
   }
 
   #lost(error: CallboardError, hasTimedOut: boolean): void {

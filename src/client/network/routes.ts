@@ -13,7 +13,7 @@ export class Routes {
   nodes: readonly NodeRoute[] = [];
   /** The topics in use, with the leader of each partition; null until they are known. */
   readonly leaders = new Map<TopicId, readonly number[] | null>();
-  /** For the same topics, the in-sync replicas of each partition. Older nodes do not report them. */
+  /** For the same topics, the in-sync replicas of each partition. */
   readonly inSync = new Map<TopicId, readonly (readonly number[] | undefined)[]>();
   onNewTopic: () => void = ignore;
   readonly #listeners = new Set<(failed: readonly number[]) => void>();

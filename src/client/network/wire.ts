@@ -75,6 +75,9 @@ export function readGreeting(frame: Uint8Array): Result<Greeting> {
   return failed('BAD_FRAME', `expected a hello response, got ${response.reply.call}`);
 }
 
+/** Whether the node's release is older than 0.6.0, which added this feature. */
+export const isTooOld = ({ features }: Greeting): boolean => !features.includes(TOPICS_BY_ID);
+
 export function writeRequest(correlation: number, request: Request): readonly Uint8Array[] {
   return encodeRequest(msgpack, correlation, request);
 }

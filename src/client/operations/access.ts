@@ -12,7 +12,7 @@ const OBJECTS_NAMED_MAX = 10;
 /** Names the objects for which the broker acts with the user's rights. */
 async function delegationNotes(client: Client, user: string, consequence: string, run: Run): Promise<string[]> {
   const found = await tryRead(run, (limits) => client.call({ call: 'delegations', ofUser: user }, limits));
-  // Authentication is off, or the node runs an earlier release.
+  // Authentication is off.
   if (found instanceof CallboardError && found.code === 'INVALID_REQUEST') return [];
   if (found instanceof CallboardError) return [`The objects that rely on the user are unknown: ${found.message}.`];
   const names = found.items.filter((item) => item.user === user).map(({ type, name }) => `${type} ${name}`);

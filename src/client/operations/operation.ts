@@ -17,7 +17,7 @@ export interface Run {
 
 export type Consumer = Pick<Effect, 'kind' | 'name'>;
 
-/** Spread it into a request. A real run omits the field, which a node of 0.5.0 would refuse. */
+/** Spread it into a request. */
 export const validating = (run: Pick<Run, 'dryRun'>): { validateOnly?: true } =>
   run?.dryRun ? { validateOnly: true } : {};
 
@@ -51,7 +51,7 @@ export const dropping = (consumer: Consumer, dropped: number, ...notes: string[]
 
 export const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
 
-/** Spread it into the action's requests. It is empty if the cluster keeps nothing, because a node of an earlier release would refuse the field. */
+/** Spread it into the action's requests. It is empty if the cluster keeps nothing. */
 export type UndoField = { readonly undo?: string };
 
 /** Picks the field from the options of a method. */

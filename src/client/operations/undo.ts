@@ -12,7 +12,8 @@ export async function withUndo<T extends Impact | { readonly impact: Impact }>(
   run: Run,
   action: (field: UndoField) => Promise<T>,
 ): Promise<T> {
-  const id = await offeredId(client, run);
+  // A failure stops the action, which would otherwise be final without notice.
+  const { offered: id } = await client.call({ call: 'undo', action: 'offer' }, run.limits);
   const result = await action(id === undefined ? {} : { undo: id });
   if (id === undefined || run.dryRun) return result;
   const listed = await tryRead(run, (limits) => client.call({ call: 'undo', action: 'list', id }, limits));
@@ -23,14 +24,4 @@ export async function withUndo<T extends Impact | { readonly impact: Impact }>(
     return hasLoss ? { ...impact, notes: [...impact.notes, NO_OFFER] } : impact;
   };
   return ('impact' in result ? { ...result, impact: amend(result.impact) } : amend(result)) as T;
-}
-
-/** Any other failure stops the action, which would otherwise be final without notice. */
-async function offeredId(client: Pick<Client, 'call'>, { limits }: Run): Promise<string | undefined> {
-  try {
-    return (await client.call({ call: 'undo', action: 'offer' }, limits)).offered;
-  } catch (error) {
-    if (error instanceof CallboardError && error.code === 'UNKNOWN_CALL') return undefined;
-    throw error;
-  }
 }

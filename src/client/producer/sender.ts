@@ -9,7 +9,6 @@ import { writeInt16 } from '../../model/bytes.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
-import { CONFIRMED_JOBS } from '../../protocols/native/calls/hello.ts';
 import type { Acks, ProduceReply, ProduceRequest, Reply } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Backoff, pauseMs } from '../network/backoff.ts';
@@ -229,19 +228,19 @@ export class Sender {
     };
     const { acks, transaction } = this.#options;
     const request = { call: 'produce', acks, timeoutMs, parts } as const;
-    const jobs = this.#options.jobHolders && this.#jobsOf(connection, batches);
+    const jobs = this.#options.jobHolders && this.#jobsOf(batches);
     if (transaction) connection.submit({ ...request, transaction: { id: transaction.id, joins: true } }, handler);
     else connection.submit(jobs ? { ...request, jobs } : request, handler);
   }
 
   /** Only a batch that travels alone asks about its jobs, so that it delays no other. */
-  #jobsOf({ greeting }: ReconnectingConnection, batches: readonly Batch[]): ProduceRequest['jobs'] {
+  #jobsOf(batches: readonly Batch[]): ProduceRequest['jobs'] {
     for (const { queue } of batches) this.#confirming.delete(queue);
     const { queue, bytes } = batches[0] as Batch;
     const count = readRecordCount(bytes);
     const isAlone = batches.length === 1 && queue.inFlight === 1 && count <= JOBS_PER_REQUEST_MAX;
     const isWanted = queue.partition === 0 && this.#options.jobHolders?.has(queue.topicName);
-    if (!isAlone || !isWanted || !greeting?.features.includes(CONFIRMED_JOBS)) return undefined;
+    if (!isAlone || !isWanted) return undefined;
     this.#confirming.add(queue);
     return { queue: queue.topicName, count };
   }

@@ -62,7 +62,7 @@ export async function findJobs(
 ): Promise<Map<string, Draft>> {
   const found = new Map<string, Draft>();
   const runs = new Map<string, string>();
-  const withFinished = view.answersForFinished && ids.length === 1 && !isAwaited && { withFinished: true };
+  const withFinished = view.isJobs && ids.length === 1 && !isAwaited && { withFinished: true };
   while (runs.size < ids.length) {
     const asked = ids.slice(runs.size, runs.size + JOBS_PER_REQUEST_MAX);
     const reply = await view.call({ call: 'findJobs', queue: { name: view.name }, ids: asked, ...withFinished });

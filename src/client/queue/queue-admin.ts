@@ -1,9 +1,8 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
 
-import { notSupported } from '../../model/features.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { resultsTopicOf } from '../../model/job.ts';
-import { addsTopic, INDEXED_START, needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
+import { needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
 import {
   QUEUE_DEFAULTS,
   type QueueRef,
@@ -13,7 +12,7 @@ import {
   type QueueWorker,
 } from '../../model/queue.ts';
 import { CallboardError } from '../errors.ts';
-import { filterExpression, type MessageFilter, withMarkedFilter } from '../fetch/filter.ts';
+import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -55,7 +54,6 @@ export interface QueueDescription extends QueueCounts {
   readonly scheduled?: number;
   /** Why the broker cannot move dead letters, while some are parked for that. */
   readonly parkedReason?: string;
-  // Optional because a node of an earlier release does not report it.
   /** In a list, the workers of the partition that has the most. */
   readonly workerCount?: number;
   /** The connections that hold messages or have asked for some in the last 10 s. Only `describe` gives this and the next. */
@@ -120,12 +118,8 @@ export class QueueAdmin {
       ),
     );
     const topics = found.map(({ id }) => id);
-    if (indexesBacklog && this.#connection.greeting?.features.includes(INDEXED_START) === false) {
-      const { queues } = await this.#connection.call({ call: 'listQueues', name }, options);
-      if (addsTopic(queues, topics)) throw CallboardError.from(notSupported('indexedStart'));
-    }
     const { definition } = await this.#connection.call(
-      { call: 'defineQueue', name, create: 'native', topics, settings: withMarkedFilter(settings), from },
+      { call: 'defineQueue', name, create: 'native', topics, settings, from },
       options,
     );
     await this.#retainResults(name, settings, options);
@@ -138,7 +132,7 @@ export class QueueAdmin {
    */
   async alter(name: string, change: QueueSettingsChange, options: DryRunOptions = {}): Promise<QueueSettings> {
     checkOptions(this.#connection.reporter, 'queues.alter()', options, LENIENT_DRY_RUN_OPTIONS);
-    const settings = withMarkedFilter(await this.#resolve(name, change, options));
+    const settings = await this.#resolve(name, change, options);
     const { definition } = await this.#connection.call(
       { call: 'defineQueue', name, settings, ...validating(options) },
       options,

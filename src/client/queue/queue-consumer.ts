@@ -489,10 +489,9 @@ export class QueueConsumer<Extra = unknown> {
     try {
       this.#polledAtMs = this.#clock.monotonicMs();
       await this.#source.prepare();
-      const { reportsStarts } = this.#source.settler;
       const pollMs = Math.ceil(Math.max(0, Math.min(waitMs, this.#source.mayPollLong ? LONG_POLL_MS : POLL_MS)));
       const received = this.#closing === null ? await this.#source.receive(messagesMax, pollMs) : [];
-      if (reportsStarts && received.length > 0) this.#hooks?.received(received, this.#connection);
+      if (received.length > 0) this.#hooks?.received(received, this.#connection);
       this.#isLoggingInAgain = false;
       leaseSize?.received(received.length, messagesMax);
       for (const message of received) {

@@ -44,7 +44,6 @@ let internals: {
   announce(messages: readonly QueueMessage[], stallsMax: number): void;
   isAnnounced(message: QueueMessage): boolean;
   isNew(message: QueueMessage): boolean;
-  reportsStarts(message: QueueMessage): boolean;
 };
 
 /** Lets a job add its report to the settlements of its message, also to those that the worker makes. */
@@ -57,8 +56,6 @@ export const announce = (messages: readonly QueueMessage[], stallsMax: number): 
 export const isAnnounced = (message: QueueMessage): boolean => internals.isAnnounced(message);
 /** True if the broker has said that this is the message's very first lease. */
 export const isNew = (message: QueueMessage): boolean => internals.isNew(message);
-/** False while a node runs 0.3.0. */
-export const reportsStarts = (message: QueueMessage): boolean => internals.reportsStarts(message);
 
 /** Each method resolves once its effect is committed, and rejects with STALE_LEASE if the lease has ended. */
 export class QueueMessage extends ReceivedMessage {
@@ -85,9 +82,8 @@ export class QueueMessage extends ReceivedMessage {
         const { topic, partition, offset } = message.#delivery;
         return { topic, partition, offset };
       },
-      isAnnounced: (message) => message.#stallsMax !== undefined || !message.#settler.reportsStarts,
+      isAnnounced: (message) => message.#stallsMax !== undefined,
       isNew: (message) => message.#isNew,
-      reportsStarts: (message) => message.#settler.reportsStarts,
       announce(messages, stallsMax) {
         let ranges: (Omit<Settlement, 'last'> & { last: number })[] = [];
         for (const [index, message] of messages.entries()) {

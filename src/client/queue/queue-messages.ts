@@ -28,7 +28,6 @@ import {
 import { FINAL_STATES, findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
 import { addCounts, EXAMINED_MAX, type MatchCount, NO_MATCHES } from './match-count.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
-import { requireOwnedJobs } from './owned-jobs.ts';
 import { QueueView } from './queue-view.ts';
 
 export interface ListMessagesOptions extends CallOptions {
@@ -85,7 +84,7 @@ const COUNTED_MAX = 20;
 const compare = (one: readonly number[], other: readonly number[]): number =>
   one.slice(0, RANK_LENGTH).reduce((order, number, index) => order || number - (other[index] ?? 0), 0);
 
-/** A cursor names its order only if that differs from the one that earlier releases had. */
+/** A cursor names its order only if that differs from the state's usual one. */
 const cursorLabel = (state: MessageState, order: ListOrder): string =>
   (order === 'newest') === (state === 'completed' || state === 'cancelled') ? state : `${state}-${order}`;
 
@@ -194,7 +193,7 @@ export class QueueMessages {
 
   async counts(queue: string, options: CallOptions = {}): Promise<MessageCounts> {
     const view = await this.#open('counts()', queue, options);
-    const { counts } = view.answersForFinished ? await view.call({ call: 'countJobs', queue: { name: queue } }) : {};
+    const { counts } = view.isJobs ? await view.call({ call: 'countJobs', queue: { name: queue } }) : {};
     if (counts !== undefined) return counts;
     const states = MESSAGE_STATES.filter((state) => view.isJobs || (state !== 'completed' && state !== 'cancelled'));
     const countListed = async (state: MessageState): Promise<number> => {
@@ -291,7 +290,6 @@ export class QueueMessages {
     checkOptions(this.#connection.reporter, 'remove()', options, REMOVE_OPTIONS);
     checkId(id);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
-    await requireOwnedJobs(this.#connection, queue);
     if (!view.isJobs) return changeByPlace(view, id, 'remove');
     const { changed, remaining } = await view.call({
       call: 'changeMessage',
@@ -363,7 +361,6 @@ export class QueueMessages {
         'INVALID_OPTION',
         'olderThanMs cannot be used with the delayed messages of a plain queue',
       );
-    await requireOwnedJobs(this.#connection, queue);
     const before = view.now - ageMs;
     // A message in a scheduler has no time but the one at which it is due.
     const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);

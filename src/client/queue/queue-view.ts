@@ -19,10 +19,8 @@ import type { Topics } from '../topics.ts';
 export class QueueView {
   readonly name: string;
   readonly definition: QueueDefinition;
-  /** The broker's time when the view was opened, in Unix ms. With an earlier release it is the client's. */
+  /** The broker's time when the view was opened, in Unix ms. */
   readonly now: number;
-  /** The queue's coordinator can count and find finished jobs. */
-  readonly answersForFinished: boolean;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
   readonly #options: CallOptions & UndoField;
@@ -35,10 +33,9 @@ export class QueueView {
     topics: Topics,
     definition: QueueDefinition,
     options: CallOptions,
-    { now, jobQuestions }: ReplyOf<'queueDefinitions'>,
+    now: number,
   ) {
-    this.now = now ?? connection.options.world.clock.now();
-    this.answersForFinished = jobQuestions === true && definition.settings.jobs === true;
+    this.now = now;
     this.name = definition.name;
     this.definition = definition;
     this.#connection = connection;
@@ -59,7 +56,7 @@ export class QueueView {
     if (definition === undefined)
       throw new CallboardError('GROUP_DENIED', `the read right on queue ${name} is missing`);
     if (definition.kind === 'unused') throw new CallboardError('UNKNOWN_QUEUE', `queue ${name} does not exist`);
-    return new QueueView(connection, topics, definition, options, reply);
+    return new QueueView(connection, topics, definition, options, reply.now);
   }
 
   get isJobs(): boolean {

@@ -45,8 +45,6 @@ export const wasReportRefused = (decision: Decision): boolean => unreported.has(
 export class Settler {
   readonly reporter: Reporter;
   readonly clock: Clock;
-  /** The queue counts a delivery only once it is told that a handler has begun. */
-  reportsStarts = false;
   deliveriesMax = QUEUE_DEFAULTS.deliveriesMax;
   /** Whether the outcomes of handlers outlast an outage. Their leases do, because no worker could renew them. */
   persists: () => boolean = () => false;

@@ -12,7 +12,6 @@ import type { ReconnectingConnection } from '../network/reconnecting-connection.
 import { pick } from '../option-check.ts';
 import { Topics } from '../topics.ts';
 import { LeaseKeeper } from './lease-keeper.ts';
-import { ownedJobsOf } from './owned-jobs.ts';
 import { DECLARE_OPTIONS, type DeclareQueueOptions, declareForWorker, topicNames } from './queue-admin.ts';
 import { QueueMessage } from './queue-message.ts';
 import { Settler } from './settler.ts';
@@ -92,7 +91,7 @@ export class QueueSource {
 
   /** Whether the node knows all that a poll must end for. */
   get mayPollLong(): boolean {
-    return this.settler.reportsStarts && this.#hasAllTopics;
+    return this.#hasAllTopics;
   }
 
   /** Starts afresh in a cluster that has replaced the previous one. */
@@ -113,8 +112,6 @@ export class QueueSource {
     }
     const now = this.#connection.options.world.clock.monotonicMs();
     if (now < this.#refreshAt) return;
-    const { settler } = this;
-    settler.reportsStarts ||= (await ownedJobsOf(this.#connection, this.#name)) !== undefined;
     const topics = await this.#topics.existing([...new Set([...names, retryTopicOf(this.#name)])]);
     // The cluster was replaced during the lookup.
     if (this.#definition === null) return this.prepare();
@@ -136,7 +133,6 @@ export class QueueSource {
     const { settler } = this;
     const { clock } = this.#connection.options.world;
     const startedMs = clock.monotonicMs();
-    const acquireOptions = settler.reportsStarts && { reportsStarts: true, ...(this.#names && { names: this.#names }) };
     const {
       leaseMs,
       deliveriesMax = settler.deliveriesMax,
@@ -152,7 +148,8 @@ export class QueueSource {
           bytesMax: this.#bytesMax,
           stored: messagesMax >= STORED_FROM_MESSAGES,
           waitMs,
-          ...acquireOptions,
+          reportsStarts: true,
+          ...(this.#names && { names: this.#names }),
         },
         { stallMs: RESPONSE_MS_MAX + (waitMs > REFRESH_MS ? waitMs : 0) },
       )
@@ -204,7 +201,7 @@ export class QueueSource {
     return now - this.#outage.sinceMs < OUTAGE_MS;
   }
 
-  /** The broker binds a recreated topic itself, unless it runs 0.2.0 or the binding's users have lost their right. */
+  /** The broker binds a recreated topic itself, unless the binding's users have lost their right. */
   async #bindRecreated(current: readonly TopicId[]): Promise<void> {
     const topics = current.filter((topic) => !this.#declared.includes(topic));
     if (topics.length > 0) await this.#connection.call({ call: 'defineQueue', name: this.#name, topics });

@@ -61,9 +61,6 @@ export function readsValue(expression: string | undefined): expression is string
 /** The 0.6.0 client ends a filter with fields in this. */
 const FIELDS_MARK = '\n;';
 
-export const markFilter = (expression: string): string =>
-  readsValue(expression) && compileFilter(expression + FIELDS_MARK).ok ? expression + FIELDS_MARK : expression;
-
 export const unmarkFilter = (expression: string): string =>
   expression.endsWith(FIELDS_MARK) ? expression.slice(0, -FIELDS_MARK.length) : expression;
 

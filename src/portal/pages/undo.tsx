@@ -99,7 +99,7 @@ export function UndoPage() {
         empty={
           keepMs === 0 ? (
             <Empty title="Undo is off" command="callboard config set undo.keepMs 1d">
-              Every action is final. To switch undo on, set undo.keepMs above 0.
+              Every action is final, because undo.keepMs is 0.
             </Empty>
           ) : (
             <Empty title="Nothing that you can undo" />

@@ -14,6 +14,7 @@ import { checkBatch } from '../../../src/model/batch-check.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
+import { TOPICS_BY_ID } from '../../../src/protocols/native/calls/hello.ts';
 import { decodeRequest, encodeHelloResponse, encodeReply } from '../../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../../src/protocols/native/frame.ts';
 import type { FetchRequest, ProduceRequest, Reply, Request } from '../../../src/requests/request.ts';
@@ -67,6 +68,8 @@ export class FakeNode implements Transport {
   up = true;
   /** Change this to simulate a restart. */
   startedAt = 1;
+  software = 'fake';
+  features = [TOPICS_BY_ID];
   readonly clock: Clock;
   #connections = new Set<FakeConnection>();
   #producerIds = 0;
@@ -285,11 +288,11 @@ class FakeConnection implements Socket {
     };
     const response = {
       version: 1,
-      software: 'fake',
+      software: this.#node.software,
       node: 1,
       cluster: 'fake',
       startedAt: this.#node.startedAt,
-      features: [],
+      features: this.#node.features,
       limits,
     };
     this.#send(encodeHelloResponse(msgpack, correlation, response));

@@ -1,10 +1,7 @@
 /** The lists of keyed actors over a state topic in memory, and request ids in a cluster that lacks them. */
 import test from 'ava';
-import { Actors, type ActorsHost } from '../../../src/client/actors/actors.ts';
 import { type ActorFilters, listActors, matcherOf, type Readings } from '../../../src/client/actors/list.ts';
 import { StateTopic } from '../../../src/client/actors/state-topic.ts';
-import { CallboardError } from '../../../src/client/errors.ts';
-import type { OutgoingMessage } from '../../../src/client/message.ts';
 import {
   type ActorRecord,
   encodeActor,
@@ -87,30 +84,6 @@ test('a match is found although more earlier records have matched than a list re
   t.deepEqual([first.items.map(({ key }) => key), first.next, first.complete], [staying, staying[2], true]);
   t.like(await list(topic, { overdue: true }, { after: first.next }), { items: [{ key: 'z' }], next: null });
   t.like(await list(topic, {}, { mustStop: () => true }), { complete: false });
-});
-
-test('a node that lacks request ids gets no message with one, and the other messages keep their order', async (t) => {
-  for (const isOld of [true, false]) {
-    const sent: unknown[] = [];
-    let checks = 0;
-    const call = async () => {
-      checks++;
-      if (isOld) throw new CallboardError('UNKNOWN_CALL', 'unknown call');
-    };
-    const send = async ({ value }: OutgoingMessage) => void sent.push(value);
-    const actors = new Actors({ connection: { call, cluster: { generation: 0 } }, send } as unknown as ActorsHost, 'a');
-    const sending = ['1', '2', '3'].map((value) => actors.send('k', value, value === '2' ? {} : { requestId: value }));
-    const results = await Promise.all(
-      sending.map((one) =>
-        one.then(
-          () => 'sent',
-          ({ code }) => code,
-        ),
-      ),
-    );
-    t.deepEqual(results, isOld ? ['UNSUPPORTED_VERSION', 'sent', 'UNSUPPORTED_VERSION'] : ['sent', 'sent', 'sent']);
-    t.deepEqual([sent, checks], [isOld ? ['2'] : ['1', '2', '3'], 1]);
-  }
 });
 
 test('a list is not complete if it overlaps a move to more partitions', async (t) => {

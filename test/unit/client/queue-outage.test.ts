@@ -9,7 +9,6 @@ test('a worker reports an unavailable part only once the outage has lasted', asy
   const parts = [{ queue: { name: 'work' }, messages: [], fault: fault('UNAVAILABLE', 'no leader') }];
   const replies: Record<string, Reply> = {
     defineQueue: { call: 'defineQueue', definition: { name: 'work', kind: 'partition', settings: {}, share: {} } },
-    queueDefinitions: { call: 'queueDefinitions', definitions: [] },
     receive: { call: 'receive', leaseMs: 30_000, parts },
   };
   node.createTopic('orders');

@@ -3,7 +3,7 @@ import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
 import protobuf from 'protobufjs';
-import { compileFilter, markFilter, unmarkFilter } from '../../../src/model/filter/filter.ts';
+import { compileFilter, unmarkFilter } from '../../../src/model/filter/filter.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { textHeader } from '../../../src/model/properties.ts';
 import { Decimal, type Decoded, EVERYTHING, Unreadable } from '../../../src/model/values/cursor.ts';
@@ -125,13 +125,11 @@ test('an invalid or oversized field is rejected with its position', (t) => {
   for (const [expression, message] of cases) t.throws(() => matches(expression, '{}'), { message });
 });
 
-test('only a filter with fields is marked, and the mark changes nothing', (t) => {
+test('a filter may end with the mark that a client of 0.6.0 adds', (t) => {
   for (const expression of ['$.ok', '$.ok = TRUE -- comment']) {
-    t.regex(markFilter(expression), /;$/);
-    t.true(matches(markFilter(expression), '{"ok":true}'));
-    t.is(unmarkFilter(markFilter(expression)), expression);
+    t.true(matches(`${expression}\n;`, '{"ok":true}'));
+    t.is(unmarkFilter(`${expression}\n;`), expression);
   }
-  t.is(markFilter("price = '$.5'"), "price = '$.5'");
 });
 
 /** Bytes become base64, and integers that a double cannot hold become text. */

@@ -369,7 +369,7 @@ export const queueCalls = {
     { name: optional(queueName) },
     {
       definitions: all(definition),
-      now: optional(natural()),
+      now: natural(),
       jobQuestions: optional(flag),
       ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })),
     },

@@ -53,47 +53,18 @@ test('a server may be a URL object', (t) => {
     t.deepEqual(configuredServers(options), [{ scheme: 'wss', host: 'a.test', port: 8443, path: '/b?c' }]);
 });
 
-/** A node at one port. The other ports refuse connections, or with `drops`, never respond. */
-function listeningAt(port: number, drops = false) {
-  const node = new FakeNode(systemClock);
-  const dialled: ServerAddress[] = [];
-  const transport: Transport = {
-    open(server, handlers) {
-      dialled.push(server);
-      if (server.port === port) return node.open(server, handlers);
-      const close = () => void setImmediate(() => handlers.closed(new Error(`port ${server.port} refused`)));
-      if (!drops) close();
-      return { write: () => true, close: drops ? close : () => {} };
-    },
-  };
-  return { node, transport, dialled };
-}
-
-for (const [url, port, drops, ports] of [
-  ['wss://a.test', 443, false, [443, 443]],
-  ['wss://a.test', 7625, false, [443, 7625, 7625]],
-  ['ws://a.test', 7625, true, [80, 7625, 7625]],
-  ['wss://a.test/broker', 443, false, [443, 443]],
-] as const)
-  test(`${url} connects and reconnects to port ${port}${drops ? ' behind a firewall' : ''}`, async (t) => {
-    const { node, transport, dialled } = listeningAt(port, drops);
+for (const url of ['wss://a.test', 'wss://a.test/broker'])
+  test(`${url} connects and reconnects to port 443`, async (t) => {
+    const node = new FakeNode(systemClock);
+    const dialled: ServerAddress[] = [];
+    const transport: Transport = {
+      open(server, handlers) {
+        dialled.push(server);
+        return node.open(server, handlers);
+      },
+    };
     await using client = await connect(url, { transport });
     node.disconnect();
     await client.producer().send({ topic: 'a' });
-    t.deepEqual(
-      dialled.map((server) => server.port),
-      [...ports],
-    );
-    t.true(dialled.every(({ path }) => path === parseServer(url).path));
+    t.deepEqual(dialled, [parseServer(url), parseServer(url)]);
   });
-
-test('the error is that of the standard port, and a URL with a port or path has no second port', async (t) => {
-  const options = { connectTimeoutMs: 200 };
-  await t.throwsAsync(connect('wss://a.test', { ...options, transport: listeningAt(1).transport }), {
-    message: /443 refused/,
-  });
-  for (const url of ['wss://a.test:443', 'wss://a.test/broker'])
-    await t.throwsAsync(connect(url, { ...options, transport: listeningAt(7625).transport }), {
-      message: /443 refused/,
-    });
-});
