@@ -60,16 +60,20 @@ const replacements = {
   'node:v8': clone,
   [join(root, 'src/testing/simulation/simulate.ts')]: join(root, 'src/testing/commonjs/simulate.ts'),
 };
+/** This package has only ES modules, which Jest cannot require, so it is bundled. */
+const DECODER = '@exodus/bytes';
 const forCommonjs = {
   name: 'for-commonjs',
   resolveId(source, importer) {
     const isPackage = !source.startsWith('.') && !isAbsolute(source);
     const replacement = replacements[isPackage ? source : join(importer ?? '', '..', source)];
     if (replacement !== undefined && replacement !== importer) return replacement;
-    return isPackage ? { id: source, external: true } : null;
+    return isPackage && !source.startsWith(DECODER) ? { id: source, external: true } : null;
   },
   // A module that finds other files by its own URL gets the URL of its ES module. Every chunk is three folders below dist/.
   transform(code, id) {
+    const loading = `createRequire(import.meta.url)('${DECODER}`;
+    if (code.includes(loading)) return code.replace(loading, `require('${DECODER}`);
     if (!/(?<!createRequire\()import\.meta\.url/.test(code)) return null;
     const path = relative(root, id).replaceAll(sep, '/').replace(/\.ts$/, '.js');
     const target = JSON.stringify(`../../../${path}`);

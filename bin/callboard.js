@@ -24,7 +24,8 @@ const runsTypeScript = Boolean(process.features.typescript);
 // Prevents a relaunch loop. The variable is removed because it would be rejected as an unknown setting.
 const isChosen = process.env.CALLBOARD_NODE_CHOSEN !== undefined;
 delete process.env.CALLBOARD_NODE_CHOSEN;
-const isSupported = major > 20 || (major === 20 && minor >= 12);
+// These versions can `require` an ES module.
+const isSupported = major > 22 || (major === 22 && minor >= 13) || (major === 20 && minor >= 19);
 
 const INSTALL_HINT = `Node ${process.versions.node} does not run TypeScript.
 Run "npm ci" first: it installs a Node version that does.
@@ -40,7 +41,7 @@ enablePrivateCompileCache();
 if (isClone && runsTypeScript) load(source);
 else if (isClone && existsSync(ownNode) && !isChosen) runWith(ownNode);
 else if (!existsSync(built)) fail(isClone ? INSTALL_HINT : BUILD_HINT);
-else if (!isSupported) fail(`Node 20.12 or newer is required; this is ${process.versions.node}.`);
+else if (!isSupported) fail(`Node 20.19, or 22.13 or newer, is required; this is ${process.versions.node}.`);
 else load(built);
 
 async function load(file) {

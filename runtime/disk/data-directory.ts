@@ -3,9 +3,8 @@
  * directory that belongs to another node or application is rejected without changing its data.
  */
 import * as fs from 'node:fs';
-import { createRequire } from 'node:module';
 import { dirname, join, resolve } from 'node:path';
-import * as zlib from 'node:zlib';
+import { crc32 } from 'node:zlib';
 import { checkedText, readChecked } from '../../src/model/checked-text.ts';
 import { FOLDER_FORMAT } from '../../src/model/features.ts';
 import type { Clock, Random } from '../ports.ts';
@@ -13,9 +12,6 @@ import { isFull, isVolumeFailure } from './disk-error.ts';
 import { type FolderLock, isLockName, takeLock } from './lock.ts';
 import type { LockHolder } from './timed-lock.ts';
 import type { WriteFence } from './write-fence.ts';
-
-/** Node has it since 20.15. The package is only the fallback, because loading it slows the start. */
-export const crc32: typeof zlib.crc32 = zlib.crc32 ?? createRequire(import.meta.url)('@node-rs/crc32').crc32;
 
 /** Present in the folder of a cluster node. */
 export const CLUSTER_FILE = 'cluster.json';

@@ -13,7 +13,7 @@ const RELOAD_POLL_MS = 1_000;
 /** The texts of the files that are set. A client of NATS servers may have only `ca`. */
 export type Pem = Partial<TlsFiles>;
 
-const readPem = (path: string): string => (path === '' ? '' : decodePem(readFileSync(path)));
+const readPem = (path: string): string => (path === '' ? '' : decodePem(readFileSync(path), path));
 const read = ({ cert, key, ca }: TlsFiles) => ({
   cert: readPem(cert),
   key: readPem(key),

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import type { ConnectOptions } from '../client/index.ts';
-import { decodePem, decodeStrictly } from '../model/text-file.ts';
+import { decodePem, decodeText } from '../model/text-file.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
 import { optionsOf } from './profiles.ts';
@@ -21,7 +21,7 @@ export function withCredentialOptions(root: Command): Command {
 /** Drops the final line break and the blank lines that editors add. */
 export const trimSecret = (text: string): string => text.replace(/[\r\n]\s*$/, '');
 
-export function readSecret(file: string, decode = decodeStrictly): string {
+export function readSecret(file: string, decode = decodeText): string {
   try {
     return trimSecret(decode(readLimitedFile(file, SMALL_FILE_BYTES_MAX)));
   } catch (error) {

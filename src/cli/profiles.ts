@@ -3,9 +3,9 @@
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
-import { parseJsonFile } from '../model/json.ts';
+import { parseJsonFile } from '../model/json-file.ts';
 import { didYouMean } from '../model/nearest.ts';
-import { decodeStrictly } from '../model/text-file.ts';
+import { decodeText } from '../model/text-file.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
 
@@ -33,7 +33,7 @@ export function readProfiles(environment: Environment): Profiles {
   const path = pathOf(environment);
   if (path === null) return NO_PROFILES;
   try {
-    const { current = null, profiles } = parseJsonFile(decodeStrictly(readFileSync(path)));
+    const { current = null, profiles } = parseJsonFile(decodeText(readFileSync(path)));
     const saved = new Map<string, Profile>(Object.entries(profiles));
     for (const [name, profile] of saved)
       for (const [option, value] of Object.entries(profile))

@@ -1,4 +1,6 @@
 /** IP addresses and CIDR ranges as 128-bit numbers. IPv4 is mapped into IPv6, so both spellings of an address match. */
+import { isIPv6 } from 'node:net';
+import ipaddr from 'ipaddr.js';
 
 export interface AddressRange {
   readonly address: bigint;
@@ -9,27 +11,13 @@ export interface AddressRange {
 /** Stands for the address of a client that has reset its connection, or that its proxy has not named. */
 export const UNKNOWN_ADDRESS = 'unknown';
 
-const DOTTED = /(?<=:)(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
-const IPV4 = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;
-const IPV4_PREFIX = 0xffff;
-
 /** Returns null if the text is not an IP address. */
 export function parseAddress(text: string): bigint | null {
-  // Every connection's address is parsed, so the common form takes a short way.
-  const octets = IPV4.exec(text)?.slice(1).map(Number);
-  if (octets?.every((octet) => octet < 256))
-    return BigInt(octets.reduce((sum, octet) => sum * 256 + octet, IPV4_PREFIX));
-  const hex = (text.includes(':') ? text.replace(/%[\w.-]+$/, '') : `::ffff:${text}`).replace(DOTTED, (dotted) => {
-    const [a, b, c, d] = dotted.split('.').map((octet) => Number(octet).toString(16).padStart(2, '0'));
-    return `${a}${b}:${c}${d}`;
-  });
-  if (!/[.:]/.test(text)) return null;
-  const [head = [], tail, extra] = hex.split('::').map((half) => (half === '' ? [] : half.split(':')));
-  const missing = 8 - head.length - (tail?.length ?? 0);
-  if (extra !== undefined || (tail === undefined ? missing !== 0 : missing < 1)) return null;
-  const groups = [...head, ...new Array<string>(missing).fill('0'), ...(tail ?? [])];
-  if (!groups.every((group) => /^[\da-f]{1,4}$/i.test(group))) return null;
-  return BigInt(`0x${groups.map((group) => group.padStart(4, '0')).join('')}`);
+  // ipaddr.js would take an octet with a leading zero for octal, and ::1.2.3.4 for a mapped address.
+  const mapped = text.includes(':') ? text.replace(/%[\w.-]+$/, '') : `::ffff:${text}`;
+  const address = mapped.replace(/\b0{1,2}(?=\d)/g, '').replace(/^::(?=\d+\.)/, '0::');
+  if (!/[.:]/.test(text) || address.includes('%') || !isIPv6(address)) return null;
+  return ipaddr.IPv6.parse(address).parts.reduce((sum, part) => (sum << 16n) | BigInt(part), 0n);
 }
 
 /** Reads `address` or `address/bits`. Returns null if the text is neither. */

@@ -1,5 +1,4 @@
 /** Untrusted JSON: parsing, a limit on its nesting, and numbers that a double cannot hold. */
-import { lineAt } from './text-file.ts';
 
 /** Code that walks a value recursively, `JSON.stringify` included, is far from the end of the stack at this depth. */
 export const JSON_DEPTH_MAX = 256;
@@ -35,10 +34,6 @@ export function nestsTooDeep(text: string): boolean {
   return false;
 }
 
-const TOKEN = /[ \t\r\n]*(?:(true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)|([[\]{}:,"]))?/y;
-/** The tokens that start a value; `v` is a number or literal. */
-const VALUE = '[{"v';
-
 /** Returns undefined if the text is not JSON. */
 export function tryParseJson(text: string): unknown {
   try {
@@ -53,57 +48,6 @@ export const isJson = (text: string): boolean => tryParseJson(text) !== undefine
 /** Whether a value is an object other than null or an array. */
 export const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
-
-/** The line of the first syntax error, if there is one. The messages of `JSON.parse` often lack it, and quote secrets. */
-export function jsonErrorLine(text: string): number | undefined {
-  const closers: string[] = [];
-  for (let at = 0, allowed = VALUE; ; ) {
-    TOKEN.lastIndex = at;
-    const [all = '', scalar, symbol] = TOKEN.exec(text) ?? [];
-    const start = at + all.length - (scalar ?? symbol ?? '').length;
-    if (start === text.length) return allowed === '' ? undefined : lineAt(text, at);
-    const token = symbol ?? (scalar ? 'v' : '?');
-    at = token === '"' ? endOfString(text, start) : at + all.length;
-    if (!allowed.includes(token) || (token === '"' && !isJson(text.slice(start, at)))) return lineAt(text, start);
-    if (token === '{' || token === '[') closers.push(token === '{' ? '}' : ']');
-    else if (token === '}' || token === ']') closers.pop();
-    const closer = closers.at(-1);
-    const member = closer === '}' ? '"' : VALUE;
-    if (token === '{' || token === '[') allowed = member + closer;
-    else if (token === ',') allowed = member;
-    else if (token === ':') allowed = VALUE;
-    else if (token === '"' && !allowed.includes('v')) allowed = ':';
-    else allowed = closer ? `,${closer}` : '';
-  }
-}
-
-/** @throws SyntaxError, which names the line but does not quote it. */
-export function parseJsonFile(text: string): ReturnType<typeof JSON.parse> {
-  try {
-    return JSON.parse(text);
-  } catch {
-    throw new SyntaxError(`line ${jsonErrorLine(text)} is not valid JSON`);
-  }
-}
-
-/** Replaces each comment outside strings with a space. An unclosed comment stays, so that parsing fails. */
-export function withoutComments(text: string, keepsLines = false): string {
-  let kept = '';
-  let copied = 0;
-  for (let at = 0; at < text.length; at++) {
-    if (text[at] === '"') at = endOfString(text, at) - 1;
-    else if (text[at] === '/' && (text[at + 1] === '/' || text[at + 1] === '*')) {
-      const closing = text[at + 1] === '/' ? '\n' : '*/';
-      const found = text.indexOf(closing, at + 2);
-      if (found < 0 && closing === '*/') break;
-      kept += `${text.slice(copied, at)} `;
-      copied = found < 0 ? text.length : found + closing.length;
-      if (keepsLines) kept += text.slice(at, copied).replace(/[^\r\n]+/g, '');
-      at = copied - 1;
-    }
-  }
-  return kept + text.slice(copied);
-}
 
 /** Splits a JSON number into `digits` × 10^`exponent`. Equal numbers give equal parts. */
 export function decimalOf(literal: string): { digits: string; exponent: number } {

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
 import { type BrokerTime, type SavedTime, SKEW_MS_MIN, TICK_MS } from '../../runtime/broker-time.ts';
-import { crc32 } from '../../runtime/disk/data-directory.ts';
 import type { WriteFence } from '../../runtime/disk/write-fence.ts';
 import { checkedText, readChecked } from '../model/checked-text.ts';
 

@@ -1,6 +1,6 @@
 /** The rules for changing the schema registry. Each change returns the documents to write. */
 import { isDeepStrictEqual } from 'node:util';
-import { jsonErrorLine, withoutComments } from '../model/json.ts';
+import { jsonErrorLine, withoutComments } from '../model/json-file.ts';
 import { MIB } from '../model/limits.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Schema, SchemaBinding, SubjectVersion } from '../model/metadata/schemas.ts';
@@ -40,15 +40,15 @@ export function pinned(registry: Registry, given: Schema): Schema {
       version: registry.find(subject, version).version,
     }));
     // Avro's Java library accepts comments, but the clients that fetch the schema may not.
-    const text = given.schemaType === 'AVRO' ? withoutComments(given.schema) : given.schema;
+    const allowsComments = given.schemaType === 'AVRO';
+    const text = allowsComments ? withoutComments(given.schema) : given.schema;
     const schema = { schemaType: given.schemaType, schema: text.trim(), references };
     const chars = sourceChars(registry.source(schema));
     if (chars > SOURCE_CHARS_MAX)
       throw new Error(`with its references it has ${chars} characters; the limit is ${SOURCE_CHARS_MAX}`);
-    if (given.schemaType !== 'PROTOBUF' && jsonErrorLine(schema.schema) !== undefined) {
-      const written = given.schemaType === 'AVRO' ? withoutComments(given.schema, true) : given.schema;
-      throw new Error(`line ${jsonErrorLine(written.replace(/^\ufeff/, ''))} is not valid JSON`);
-    }
+    const written = given.schema.trimEnd().replace(/^\s+/, (space) => space.replace(/[^\r\n]/g, ''));
+    const line = given.schemaType !== 'PROTOBUF' && jsonErrorLine(written, { allowsComments });
+    if (line) throw new Error(`line ${line} is not valid JSON`);
     return schema;
   } catch (error) {
     throw invalid(given, (error as Error).message);

@@ -10,7 +10,7 @@ import { resolve } from 'node:path';
 import { FRAME_OVERHEAD_BYTES } from '../model/limits.ts';
 import { didYouMean } from '../model/nearest.ts';
 import { HIDDEN, hideUrlSecrets } from '../model/printable.ts';
-import { decodeTextFile } from '../model/text-file.ts';
+import { decodeText } from '../model/text-file.ts';
 import { checkConflicts as checkTopic } from '../model/topic.ts';
 import { showBytes } from '../model/units.ts';
 import { amqpBodyLimitOf } from './amqp.ts';
@@ -333,25 +333,24 @@ export async function loadSettings(
   const named = config ?? (environment.CALLBOARD_CONFIG || undefined);
   const name = named ?? 'callboard.yaml';
   const sources = { environment, flags, machine: thisMachine(), stateSizesOf: readStateSizes };
-  const bytes = readIfPresent(name, named !== undefined);
-  if (bytes === undefined) return resolveSettings(sources);
+  const text = readIfPresent(name, named !== undefined);
+  if (text === undefined) return resolveSettings(sources);
   // Imported lazily: the YAML parser is slow to load, and most nodes have no settings file.
   const { readSettingsFile } = await import('./settings-file.ts');
-  const resolved = resolveSettings({ ...sources, file: readSettingsFile(name, decodeTextFile(bytes)) });
+  const resolved = resolveSettings({ ...sources, file: readSettingsFile(name, text) });
   return ['file', 'default'].includes(resolved.origins.connectors.from)
     ? { ...resolved, connectorFile: name }
     : resolved;
 }
 
 /** Returns undefined if the default file does not exist. A missing file that the user named is an error. */
-function readIfPresent(name: string, named: boolean): Uint8Array | undefined {
+function readIfPresent(name: string, named: boolean): string | undefined {
   try {
-    return readFileSync(resolve(name));
+    return decodeText(readFileSync(resolve(name)));
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code === undefined) throw error;
+    const { code, message } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT' && !named) return undefined;
-    throw new ConfigError([{ where: name, key: '', message: `the settings file cannot be read (${code})` }]);
+    throw new ConfigError([{ where: name, key: '', message: `the settings file cannot be read (${code ?? message})` }]);
   }
 }
 

@@ -4,7 +4,6 @@ import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:cr
 import { readFileSync } from 'node:fs';
 import type { StoredSecret } from '../model/access.ts';
 import { Refusal } from '../model/refusal.ts';
-import { decodeTextFile } from '../model/text-file.ts';
 import { type AuthSettings, checkEncryptionKeys, NO_ENCRYPTION } from './auth.ts';
 import { splitList } from './parsers.ts';
 
@@ -36,6 +35,20 @@ export function keyringOf(settings: AuthSettings): Keyring {
   return keyring;
 }
 
+/** Stored secrets may be encrypted under the keys that this reading gives, even for invalid text, so it must not change. */
+function decodeKeyFile(bytes: Uint8Array): string {
+  const [first, second, third, fourth] = bytes;
+  const isLittle = (first === 0xff && second === 0xfe) || (second === 0 && fourth === 0);
+  const isBig = (first === 0xfe && second === 0xff) || (first === 0 && third === 0);
+  if (!isLittle && !isBig) return new TextDecoder().decode(bytes);
+  const encoding = isLittle ? 'utf-16le' : 'utf-16be';
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replaceAll('\0', '\ufffd');
+  } catch {
+    return new TextDecoder(encoding).decode(bytes);
+  }
+}
+
 function readKeyring(settings: AuthSettings): Keyring {
   const file = settings['auth.encryptionKeysFile'];
   if (file === '') return new Keyring(splitList(settings['auth.encryptionKeys']));
@@ -46,7 +59,7 @@ function readKeyring(settings: AuthSettings): Keyring {
     throw new Error(`auth.encryptionKeysFile: ${file} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
   const keysIn = (text: string): string[] => text.split(/[\s,]+/).filter(Boolean);
-  const [decoded, asUtf8] = [keysIn(decodeTextFile(bytes)), keysIn(bytes.toString())];
+  const [decoded, asUtf8] = [keysIn(decodeKeyFile(bytes)), keysIn(bytes.toString())];
   // 0.2.0 read every file as UTF-8, and secrets may be stored under the keys that it saw.
   const earlier = checkEncryptionKeys(asUtf8) === null ? asUtf8 : [];
   const isOneReading = Buffer.from(decoded.join()).equals(Buffer.from(earlier.join()));

@@ -1,7 +1,7 @@
 /** Reads YAML files that people write by hand, and writes ones that read back exactly. */
 
-import { Document, isPair, LineCounter, parseDocument, visit, type YAMLError } from 'yaml';
-import { NOT_UTF8, UNDECODED } from '../model/text-file.ts';
+import { Document, LineCounter, parseDocument, visit, type YAMLError } from 'yaml';
+import { NOT_UTF8 } from '../model/text-file.ts';
 
 export interface YamlFile {
   readonly document: Document;
@@ -66,14 +66,6 @@ export function parseYaml(name: string, source: string): YamlFile {
     const hasOddSpace = ODD_SEPARATOR.test(textLines[lines.linePos(error.pos[0]).line - 1] ?? '');
     const message = hasOddSpace ? REPLACE_SPACE : hint ? QUOTE_VARIABLE : describeSyntaxError(error);
     return { where: where(error.pos[0]), message: `not YAML: ${message}` };
-  });
-  visit(UNDECODED.test(text) ? document : null, {
-    Scalar(role, { range, value }, path) {
-      const at = range && UNDECODED.test(String(value)) ? text.slice(range[0], range[1]).search(UNDECODED) : -1;
-      const parent = path.at(-1);
-      const subject = role === 'value' && isPair(parent) ? `${parent.key}:` : 'the line';
-      if (range && at >= 0) errors.push({ where: where(range[0] + at), message: `${subject} ${NOT_UTF8}` });
-    },
   });
   return { document, errors: [...new Map(errors.map((one) => [one.where + one.message, one])).values()], where };
 }

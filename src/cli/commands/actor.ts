@@ -17,7 +17,7 @@ import { countText } from '../../model/impact-text.ts';
 import { tryParseJson } from '../../model/json.ts';
 import type { ActorSnapshot } from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
-import { decodeTextFile } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import { listText, restoreText, snapshotText } from '../actor-text.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -156,7 +156,7 @@ async function updateOf(context: CommandContext, given: string | undefined, opti
 
 async function readState({ console }: CommandContext, file: string): Promise<string> {
   try {
-    return decodeTextFile(
+    return decodeText(
       await readLimitedStream(file === '-' ? console.input : createReadStream(file), STATE_FILE_BYTES_MAX),
     );
   } catch (error) {

@@ -6,7 +6,7 @@ import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Impact } from '../../model/impact.ts';
 import { impactLines, undoLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
-import { decodeTextFile } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import type { Undoable } from '../../requests/undo.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
@@ -115,14 +115,12 @@ async function confirmLosses(context: CommandContext, changes: readonly Change[]
 }
 
 async function read(name: string, { console }: CommandContext): Promise<string> {
-  let bytes: Buffer;
   try {
-    bytes = await readLimitedStream(name === '-' ? console.input : createReadStream(name), FILE_BYTES_MAX);
+    return decodeText(await readLimitedStream(name === '-' ? console.input : createReadStream(name), FILE_BYTES_MAX));
   } catch (error) {
     if (error instanceof TooLargeError) throw usage(`${name} is larger than 32 MiB`, 'Split it, and apply each part.');
-    throw usage(`cannot read ${name} (${(error as NodeJS.ErrnoException).code})`);
+    throw usage(`cannot read ${name} (${(error as NodeJS.ErrnoException).code ?? (error as Error).message})`);
   }
-  return decodeTextFile(bytes);
 }
 
 const invalid = (problems: readonly string[]): Error =>

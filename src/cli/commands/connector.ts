@@ -6,7 +6,7 @@ import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleRes
 import { MIB } from '../../model/limits.ts';
 import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } from '../../model/outbox.ts';
 import { printable, printableLines } from '../../model/printable.ts';
-import { decodeStrictly } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
@@ -120,7 +120,7 @@ async function readLines(file: string | undefined, { console: { input } }: Comma
       if (bytes > SAMPLE_BYTES_MAX) throw new Error(`they have more than ${SAMPLE_BYTES_MAX} bytes`);
       chunks.push(Buffer.from(chunk));
     }
-    return decodeStrictly(Buffer.concat(chunks))
+    return decodeText(Buffer.concat(chunks))
       .split(/\r\n?|\n/)
       .filter((line) => line !== '');
   } catch (error) {

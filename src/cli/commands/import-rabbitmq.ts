@@ -1,9 +1,10 @@
 /** `callboard import rabbitmq`: takes over a definitions file. */
 
 import type { Command } from 'commander';
-import { nestsTooDeep, parseJsonFile } from '../../model/json.ts';
+import { nestsTooDeep } from '../../model/json.ts';
+import { parseJsonFile } from '../../model/json-file.ts';
 import { MIB } from '../../model/limits.ts';
-import { decodeStrictly } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import type { DefinitionsPlan, Note } from '../../services/rabbitmq/import-plan.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -14,7 +15,7 @@ const FILE_BYTES_MAX = 256 * MIB;
 const EXPORT_HINT = 'Write the file with rabbitmqctl export_definitions definitions.json.';
 
 function readJson(path: string): unknown {
-  const text = decodeStrictly(readLimitedFile(path, FILE_BYTES_MAX));
+  const text = decodeText(readLimitedFile(path, FILE_BYTES_MAX));
   if (nestsTooDeep(text)) throw new Error('it nests too deep');
   return parseJsonFile(text);
 }

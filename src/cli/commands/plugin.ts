@@ -3,11 +3,11 @@
 import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { removePlugin } from '../../client/operations/cluster.ts';
-import { jsonErrorLine } from '../../model/json.ts';
+import { jsonErrorLine } from '../../model/json-file.ts';
 import { MIB } from '../../model/limits.ts';
 import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/plugins.ts';
 import { printable } from '../../model/printable.ts';
-import { decodeStrictly } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { usage } from '../exit.ts';
@@ -73,7 +73,7 @@ const remove =
 async function readOptions(given: string): Promise<object> {
   const json = given.startsWith('@')
     ? await readLimitedStream(createReadStream(given.slice(1)), SMALL_FILE_BYTES_MAX)
-        .then(decodeStrictly)
+        .then(decodeText)
         .catch((error: Error) => {
           throw usage(`cannot read --options ${given}: ${error.message}`);
         })

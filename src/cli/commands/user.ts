@@ -5,7 +5,7 @@ import { addAbortSignal } from 'node:stream';
 import type { Command } from 'commander';
 import type { UserOptions } from '../../client/index.ts';
 import { deleteUser } from '../../client/operations/access.ts';
-import { decodeTextFile, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import { accessAction } from '../access-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
@@ -34,15 +34,18 @@ const withAccountOptions = (target: Command): Command =>
     .option('--admin', 'give the user every right');
 
 async function readLine({ console, signal }: CommandContext): Promise<string> {
-  const chunks: Buffer[] = [];
-  let text = '';
+  let bytes = Buffer.alloc(0);
   for await (const chunk of addAbortSignal(signal, console.input)) {
-    chunks.push(Buffer.from(chunk));
-    text = decodeTextFile(Buffer.concat(chunks));
-    if (text.includes('\n') || text.length > LINE_CHARS_MAX) break;
+    bytes = Buffer.concat([bytes, Buffer.from(chunk)]);
+    if (bytes.includes('\n') || bytes.length > 4 * LINE_CHARS_MAX) break;
+  }
+  let text: string;
+  try {
+    text = decodeText(bytes, 'standard input');
+  } catch (error) {
+    throw usage((error as Error).message);
   }
   if (/\n./.test(text)) throw usage('standard input must hold a single line');
-  if (UNDECODED.test(text)) throw usage(`line 1 of standard input ${NOT_UTF8}`);
   return trimSecret(text);
 }
 

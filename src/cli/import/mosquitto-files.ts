@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { MIB } from '../../model/limits.ts';
-import { decodeTextFile, lineAt, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
+import { decodeText, lineAt } from '../../model/text-file.ts';
 import { usage } from '../exit.ts';
 
 export interface Line {
@@ -47,15 +47,12 @@ export function readLines(path: string, { keepsMark = false } = {}): Line[] {
     if (!stats.isFile() || stats.size > FILE_BYTES_MAX) throw new Error('it must be a file of at most 16 MiB');
     const bytes = readFileSync(path);
     const mark = keepsMark && bytes.toString('utf8', 0, 3) === BYTE_ORDER_MARK ? BYTE_ORDER_MARK : '';
-    const text = mark + decodeTextFile(bytes);
+    const text = mark + decodeText(bytes);
     // Mosquitto and an editor would disagree on where such a line ends.
-    const stray = text.search(/\0|\r[^\r\n]/);
+    const stray = text.search(/\r[^\r\n]/);
     if (stray >= 0)
-      throw new Error(`line ${lineAt(text, stray)} has a NUL or a lone carriage return; end lines with LF or CRLF`);
-    const lines = linesOf(path, text);
-    const wrong = lines.find(({ text }) => UNDECODED.test(text));
-    if (wrong !== undefined) throw new Error(`${wrong.at} ${NOT_UTF8}`);
-    return lines;
+      throw new Error(`line ${lineAt(text, stray)} has a lone carriage return; end lines with LF or CRLF`);
+    return linesOf(path, text);
   } catch (error) {
     throw usage(`cannot read ${path}: ${(error as Error).message}`);
   }

@@ -1,7 +1,6 @@
 /** The certificate authorities that outgoing HTTPS trusts. Node itself reads only NODE_EXTRA_CA_CERTS. */
 import { readFileSync } from 'node:fs';
 import tls, { type ConnectionOptions, type SecureContext } from 'node:tls';
-import { decodePem } from '../../model/text-file.ts';
 
 /** By variable and file. Parsing the public authorities blocks the thread for tens of milliseconds. */
 const loaded = new Map<string, { readonly ca: string[]; readonly secureContext: SecureContext }>();
@@ -9,7 +8,7 @@ const loaded = new Map<string, { readonly ca: string[]; readonly secureContext: 
 function readBundle(variable: string): string {
   const file = String(process.env[variable]);
   try {
-    const pem = decodePem(readFileSync(file));
+    const pem = readFileSync(file, 'utf8');
     if (!pem.includes('CERTIFICATE-----')) throw new Error('it has no certificate');
     return pem;
   } catch (error) {

@@ -7,7 +7,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire, type LoadHookSync, type ResolveHookSync } from 'node:module';
 import type { MessagePort } from 'node:worker_threads';
-import { decodeTextFile, lineAt, NOT_UTF8, UNDECODED } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import type { PluginCode } from '../worker-protocol.ts';
 
 const API_URL = new URL(`../index${import.meta.url.slice(-3)}`, import.meta.url).href;
@@ -77,17 +77,7 @@ export const resolve: ResolveHookSync = (specifier, context, next) => {
   });
 };
 
-/** Strings are matched too, so that the `//` of a URL starts no comment. */
-const STRING_OR_COMMENT = /'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|`(?:\\.|[^`\\])*`|\/\/[^\r\n]*|\/\*.*?\*\//gs;
-
-function decode(url: string, bytes = readFileSync(new URL(url))): string {
-  const source = decodeTextFile(bytes);
-  if (!UNDECODED.test(source)) return source;
-  const code = source.replace(STRING_OR_COMMENT, (part) => (part[0] === '/' ? ' '.repeat(part.length) : part));
-  const at = code.search(UNDECODED);
-  if (at >= 0) throw new SyntaxError(`line ${lineAt(source, at)} of ${url} ${NOT_UTF8}`);
-  return source;
-}
+const decode = (url: string, bytes = readFileSync(new URL(url))): string => decodeText(bytes, url);
 
 export const load: LoadHookSync = (url, context, next) => {
   const current = own.has(url) ? contentOf(url) : null;

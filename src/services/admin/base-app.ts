@@ -1,9 +1,10 @@
 /** What the HTTP APIs share: limits, headers, the origin check and JSON bodies. They have no socket: server.ts passes requests to them. */
 
 import { type FastifyInstance, fastify } from 'fastify';
-import { JSON_DEPTH_MAX, jsonErrorLine, nestsTooDeep, parseExact } from '../../model/json.ts';
+import { JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../../model/json.ts';
+import { jsonErrorLine } from '../../model/json-file.ts';
 import { HTTP_HEADER_BYTES_MAX, MIB } from '../../model/limits.ts';
-import { decodeTextFile, lineAt, UNDECODED } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import type { Core } from './core.ts';
 import { invalid, toApiError } from './errors.ts';
 import { checkSameOrigin } from './same-origin.ts';
@@ -40,10 +41,13 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
   app.removeAllContentTypeParsers();
   app.addContentTypeParser<Buffer>('*', { parseAs: 'buffer' }, (request, bytes, done) => {
     if (Reflect.get(request.routeOptions.config, 'rawBody')) return done(null, bytes);
-    const text = decodeTextFile(bytes);
-    const wrongAt = text.search(UNDECODED);
+    let text: string;
+    try {
+      text = decodeText(bytes);
+    } catch (error) {
+      return done(invalid('body', `cannot be read: ${(error as Error).message}`));
+    }
     if (text === '') done(null, undefined);
-    else if (wrongAt >= 0) done(invalid('body', `is not valid UTF-8 in line ${lineAt(text, wrongAt)}`));
     else if (nestsTooDeep(text)) done(invalid('body', `nests more than ${JSON_DEPTH_MAX} levels deep`));
     else
       parseJson(request, text, (error, value) => {

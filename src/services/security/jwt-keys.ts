@@ -6,11 +6,11 @@ import { setTimeout } from 'node:timers/promises';
 import { type CryptoKey, createLocalJWKSet, errors, type JWSHeaderParameters } from 'jose';
 import type { Logger } from '../../../runtime/ports.ts';
 import { fetchLimited } from '../../client/http/http-client.ts';
-import { parseJsonFile } from '../../model/json.ts';
+import { parseJsonFile } from '../../model/json-file.ts';
 import { MIB } from '../../model/limits.ts';
 import { hideUrlSecrets } from '../../model/printable.ts';
 import { Refusal } from '../../model/refusal.ts';
-import { decodePem, decodeStrictly } from '../../model/text-file.ts';
+import { decodePem, decodeText } from '../../model/text-file.ts';
 
 export type SigningKey = KeyObject | CryptoKey | Uint8Array;
 /** Returns the keys that may have signed a token with this header. */
@@ -34,7 +34,7 @@ function parseKeys(bytes: Uint8Array): KeySet {
     return async () => keys;
   }
   if (!text.trimStart().startsWith('{')) throw new Error('the content is neither a JWKS nor PEM');
-  const select = createLocalJWKSet(parseJsonFile(decodeStrictly(bytes)));
+  const select = createLocalJWKSet(parseJsonFile(decodeText(bytes)));
   return async (header) => {
     const keys: SigningKey[] = [];
     try {

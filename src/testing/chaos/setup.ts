@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import type { ChaosOptions } from '../../model/chaos.ts';
 import { didYouMean } from '../../model/nearest.ts';
-import { decodeTextFile } from '../../model/text-file.ts';
+import { decodeText } from '../../model/text-file.ts';
 import { ConfigError, resolveSettings, thisMachine } from '../../settings/config.ts';
 import type { SettingKey, Settings } from '../../settings/settings.ts';
 import { readSettingsFile, type SettingsFile } from '../../settings/settings-file.ts';
@@ -26,7 +26,7 @@ const ADVERTISING = ['native', 'kafka', 'rocketmq'] as const;
 
 function readConfig(name: string): SettingsFile {
   try {
-    return readSettingsFile(name, decodeTextFile(readFileSync(name)));
+    return readSettingsFile(name, decodeText(readFileSync(name)));
   } catch (error) {
     throw new ConfigError([{ where: name, key: '', message: `cannot be read: ${(error as Error).message}` }]);
   }

@@ -2,8 +2,8 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
 import test from 'ava';
-import { crc32 } from '../../../runtime/disk/data-directory.ts';
 import { connect } from '../../../src/client/index.ts';
 import { checkedText } from '../../../src/model/checked-text.ts';
 import { startNode } from '../../support/start.ts';

@@ -10,25 +10,24 @@ import { tlsOptions } from '../../../runtime/net/tls.ts';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { readSecret } from '../../../src/cli/credentials.ts';
 import { cli } from '../../../src/cli/index.ts';
-import { jsonErrorLine } from '../../../src/model/json.ts';
-import { decodeStrictly, decodeTextFile } from '../../../src/model/text-file.ts';
+import { jsonErrorLine } from '../../../src/model/json-file.ts';
+import { decodeText } from '../../../src/model/text-file.ts';
 import { load } from '../../../src/plugins/worker/module-hooks.ts';
 import { JwtKeys } from '../../../src/services/security/jwt-keys.ts';
 import { loadSettings } from '../../../src/settings/config.ts';
 import { Keyring, keyringOf } from '../../../src/settings/keyring.ts';
-import { parseYaml } from '../../../src/settings/yaml-file.ts';
 import { temporaryFolder } from '../../support/backup/support.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import { site } from '../../support/mirror/support.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1');
-const encodings = (text: string): Buffer[] =>
-  [text, `\ufeff${text}`].flatMap((one) => [
-    Buffer.from(one),
-    Buffer.from(one, 'utf16le'),
-    Buffer.from(one, 'utf16le').swap16(),
-  ]);
+const utf16 = (text: string): Buffer[] => [Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()];
+const encodings = (text: string): Buffer[] => [
+  Buffer.from(text),
+  Buffer.from(`\ufeff${text}`),
+  ...utf16(`\ufeff${text}`),
+];
 
 function saved(t: ExecutionContext, bytes: Buffer | string, name = 'file'): string {
   const path = join(temporaryFolder(t), name);
@@ -37,38 +36,36 @@ function saved(t: ExecutionContext, bytes: Buffer | string, name = 'file'): stri
 }
 
 test('secrets, keys and certificates are read from UTF-8 and UTF-16', async (t) => {
-  for (const bytes of encodings('Küche\ufffd🟿\r\n \r\n')) t.is(readSecret(saved(t, bytes)), 'Küche\ufffd🟿');
+  for (const bytes of encodings('Küche🟿\r\n \r\n')) t.is(readSecret(saved(t, bytes)), 'Küche🟿');
+  t.is(readSecret(saved(t, 'a\ufffd')), 'a\ufffd');
   const { cert, key } = issue('node');
-  for (const bytes of [...encodings(cert.replaceAll('\n', '\r\n')), latin1(`Küche\n${cert}`)]) {
+  for (const bytes of encodings(cert.replaceAll('\n', '\r\n'))) {
     const file = saved(t, bytes);
     t.true(tlsOptions({ cert: file, key: saved(t, key), ca: file }).cert.endsWith(cert));
     t.is((await new JwtKeys(file, console).candidates({})).length, 1);
   }
   t.throws(() => new JwtKeys(saved(t, '{\n"keys": }'), console), { message: /line 2 is not valid JSON/ });
-  t.throws(() => decodeStrictly(Buffer.from('fffe000061000000', 'hex')), { message: /line 1/ });
 });
 
 test('an encryption key in UTF-16 is read, and the key that 0.2.0 made of it stays in use', (t) => {
   const key = 'k'.repeat(32);
   const idsOf = (bytes: Buffer) => keyringOf({ 'auth.encryptionKeysFile': saved(t, bytes) } as never).keyIds;
-  for (const bytes of encodings(`${key}\r\n`)) t.deepEqual(idsOf(bytes), new Keyring([key]).keyIds);
+  for (const bytes of [...encodings(`${key}\r\n`), ...utf16(`${key}\r\n`)])
+    t.deepEqual(idsOf(bytes), new Keyring([key]).keyIds);
   const bytes = Buffer.from(`\ufeff${key}`, 'utf16le');
   t.deepEqual(idsOf(bytes), new Keyring([bytes.toString(), key]).keyIds);
 });
 
-test('another encoding is accepted only in comments', async (t) => {
-  const settings = saved(t, latin1('connectors:\n  a: { where: "ü" }'));
-  await t.throwsAsync(loadSettings({}, {}, settings), { message: /:2: where: is not valid UTF-8/ });
-  const yaml = latin1('# ü\na: b # ü\nc: "ü"\nü: 1\nd: |\n  x\n  ü\ne: [ü]');
-  t.deepEqual(
-    parseYaml('f', decodeTextFile(yaml)).errors.map(({ where }) => where),
-    ['f:3', 'f:4', 'f:7', 'f:8'],
-  );
+test('another encoding is refused, and so is UTF-16 without a byte order mark', async (t) => {
+  const [utf32, truncated] = [Buffer.from('fffe000061000000', 'hex'), Buffer.from('fffe610062', 'hex')];
+  for (const bytes of [...utf16('a: b'), utf32, truncated])
+    t.throws(() => decodeText(bytes), { message: 'line 1 is not valid UTF-8; save the file as UTF-8' });
+  const file = saved(t, latin1('a\r\n# ü'));
+  await t.throwsAsync(loadSettings({}, {}, file), { message: /file: .*line 2 is not valid UTF-8/ });
+  t.throws(() => tlsOptions({ cert: file, key: file, ca: '' }), { message: /line 2 of .*file is not valid UTF-8/ });
   for (const name of ['plugin.ts', 'plugin.js']) {
-    const loading = (text: string) => () =>
-      load(pathToFileURL(saved(t, latin1(text), name)).href, {} as never, () => ({ format: 'module' }));
-    t.notThrows(loading("/* ü\nü */ 'a'; // ü"));
-    t.throws(loading("// ü\n'http://ü';"), { message: /^line 2 of .*UTF-8/ });
+    const { href } = pathToFileURL(saved(t, latin1("\n'ü';"), name));
+    t.throws(() => load(href, {} as never, () => ({ format: 'module' })), { message: /^line 2 of .*UTF-8/ });
   }
 });
 
@@ -77,8 +74,8 @@ test('commands and the admin API name the line of another encoding, and of inval
   t.teardown(node.stop);
   const [foreign, broken] = ['{\n"a": "ü"}', '{\n"a": secret\n}'];
   for (const [words, text, expected] of [
-    ['apply FILE', 'users:\n  - { name: a, password: "secret ü" }', /:2: password: is not valid UTF-8/],
-    ['import mosquitto FILE --dry-run', '# ü\nacl_file ü', /:2 is not valid UTF-8/],
+    ['apply FILE', 'users:\n  - { name: a, password: "secret ü" }', /line 2 is not valid UTF-8/],
+    ['import mosquitto FILE --dry-run', '#\nacl_file ü', /line 2 is not valid UTF-8/],
     ['import rabbitmq FILE --dry-run', foreign, /line 2 is not valid UTF-8/],
     ['import rabbitmq FILE --dry-run', broken, /line 2 is not valid JSON/],
     ['plugin add a.ts --options @FILE', foreign, /line 2 is not valid UTF-8/],
@@ -98,7 +95,7 @@ test('commands and the admin API name the line of another encoding, and of inval
     (await fetch(node.url + path, { method: 'POST', body })).text();
   const subject = '/registry/subjects/a/versions';
   for (const path of ['/api/v1/topics', subject]) {
-    t.regex(await post(path, latin1(foreign)), /not valid UTF-8 in line 2/);
+    t.regex(await post(path, latin1(foreign)), /line 2 is not valid UTF-8/);
     t.regex(await post(path, broken), /not valid JSON in line 2/);
   }
   t.regex(await post(subject, JSON.stringify({ schemaType: 'JSON', schema: broken })), /line 2 is not valid JSON/);
@@ -110,6 +107,7 @@ test('commands and the admin API name the line of another encoding, and of inval
 test('a JSON error has a line exactly if JSON.parse fails, and never one before the damage', (t) => {
   const random = new SeededRandom(seedOf(1));
   const valid = JSON.stringify({ a: [1, -2.5e30, {}, [], 'x"\u0001'], b: { c: null, '': true } }, null, 1);
+  t.is(jsonErrorLine('['.repeat(100_000)), 1);
   const pieces = ['', ...'{}[]:,"\\ \n\t0-.eva\u00a0'];
   for (let run = 0; run < 5_000; run++) {
     const before = valid.slice(0, random.below(valid.length + 1));

@@ -36,6 +36,12 @@ const LAYERS: readonly RegExp[] = [
 ];
 
 const importRules: readonly ImportRule[] = [
+  {
+    from: /^src\/model\/(address-range|json-file|text-file)\.ts$/,
+    ours: ['src/model/'],
+    others: ['node:', '@exodus/bytes', 'ipaddr.js', 'jsonc-parser'],
+    why: 'these wrap parsers that do no I/O',
+  },
   { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
   {
     from: /^src\/(core\/[^/]+)\//,

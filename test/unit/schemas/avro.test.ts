@@ -2,7 +2,7 @@
 import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
-import { withoutComments } from '../../../src/model/json.ts';
+import { jsonErrorLine, withoutComments } from '../../../src/model/json-file.ts';
 import { format } from '../../../src/schemas/formats/avro.ts';
 import { seedOf } from '../../support/seeds.ts';
 
@@ -145,5 +145,5 @@ test('removing comments leaves the strings of a schema as they are', (t) => {
     t.deepEqual(JSON.parse(withoutComments(json)), [doc, 1]);
   });
   fc.assert(property, { seed: seedOf(1) });
-  t.is(withoutComments('1 /* open'), '1 /* open');
+  t.is(jsonErrorLine('1 /* open', { allowsComments: true }), 1);
 });

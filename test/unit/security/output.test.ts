@@ -6,7 +6,7 @@ import { trimSecret } from '../../../src/cli/credentials.ts';
 import { table } from '../../../src/cli/output.ts';
 import { plain } from '../../../src/cli/record.ts';
 import { hideUrlSecrets } from '../../../src/model/printable.ts';
-import { decodeStrictly } from '../../../src/model/text-file.ts';
+import { decodeText } from '../../../src/model/text-file.ts';
 import { effectiveSettings, resolveSettings, type Sources, thisMachine } from '../../../src/settings/config.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { seedOf } from '../../support/seeds.ts';
@@ -66,5 +66,5 @@ test('no YAML error quotes an unquoted secret', (t) => {
 
 test('the line breaks at the end of a secret file are not part of the secret', (t) => {
   for (const end of ['', '\n', '\n\n', '\r\n\r\n', '\r'])
-    t.is(trimSecret(decodeStrictly(Buffer.from(`\uFEFF pass word ${end}`))), ' pass word ');
+    t.is(trimSecret(decodeText(Buffer.from(`\uFEFF pass word ${end}`))), ' pass word ');
 });

@@ -127,8 +127,14 @@ test('address ranges agree with node:net', (t) => {
       }),
       SEED,
     );
-  for (const text of ['', 'abcd', '1.2.3', '256.0.0.1', '1.2.3.4/33', '1::2::3', '::1/'])
+  for (const text of ['', 'abcd', '1.2.3', '256.0.0.1', '1.2.3.4/33', '0x1.2.3.4', '1::2::3', '::1/'])
     t.is(parseRange(text), null, text);
+  for (const [text, address] of [
+    ['010.0.0.1', 0xffff_0a00_0001n],
+    ['::1.2.3.4', 0x0102_0304n],
+    ['::1%br-a.1', 1n],
+  ] as const)
+    t.is(parseAddress(text), address, text);
 });
 
 test('an allowed MQTT filter never matches a topic that is not allowed', (t) => {

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import fc from 'fast-check';
-import { decodeTextFile } from '../../../src/model/text-file.ts';
+import { decodeText } from '../../../src/model/text-file.ts';
 import { checkTopicSettings, TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
 import { TIME_UNITS, unitsOf } from '../../../src/model/units.ts';
 import {
@@ -144,7 +144,7 @@ test('line ends, Unicode spaces and byte order marks do not change the settings 
     for (const space of [' ', '\u00a0', '\u202f', '\u3000', '\u200b '])
       for (const encode of encoders) {
         const bytes = encode(`\ufeff${plain.replaceAll('\n', end).replaceAll(' ', space)}`);
-        t.deepEqual(resolveSettings(file(decodeTextFile(bytes))), resolveSettings(file(plain)));
+        t.deepEqual(resolveSettings(file(decodeText(bytes))), resolveSettings(file(plain)));
       }
 });
 
@@ -155,8 +155,7 @@ test('a no-break space is repaired in a list item, and named where it is not rep
 
 test('typographic quotes and invalid UTF-8 in a value are named in the error', (t) => {
   t.throws(() => resolveSettings(file('data: “/srv”')), { message: /:1: data: .*typographic quote “/ });
-  const latin1 = decodeTextFile(Buffer.from('data: données', 'latin1'));
-  t.throws(() => resolveSettings(file(latin1)), { message: /:1: data: is not valid UTF-8/ });
+  t.throws(() => resolveSettings(file('data: donn\ufffdes')), { message: /:1: data: is not valid UTF-8/ });
 });
 
 test('an empty section is ignored', (t) => {

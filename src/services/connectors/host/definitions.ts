@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodeTextFile } from '../../../model/text-file.ts';
+import { decodeText } from '../../../model/text-file.ts';
 import type { Problem } from '../../../settings/config.ts';
 import { connectorRules } from '../../../settings/connectors.ts';
 import type { Settings } from '../../../settings/settings.ts';
@@ -33,10 +33,12 @@ interface Source {
 /** Only the problems that keep the connectors from being read count. Other settings are checked at the next start. */
 async function readSource(file: string, hasRunning: boolean): Promise<Source | Problem[]> {
   const { readSettingsFile } = await import('../../../settings/settings-file.ts');
-  const bytes = await readFile(file).catch((error: NodeJS.ErrnoException) => error);
-  if (bytes instanceof Error)
-    return [{ where: file, key: '', message: `the settings file cannot be read (${bytes.code})` }];
-  const { given, problems, locate } = readSettingsFile(file, decodeTextFile(bytes));
+  const text = await readFile(file)
+    .then(decodeText)
+    .catch((error: NodeJS.ErrnoException) => error);
+  if (typeof text !== 'string')
+    return [{ where: file, key: '', message: `the settings file cannot be read (${text.code ?? text.message})` }];
+  const { given, problems, locate } = readSettingsFile(file, text);
   const own = problems.filter(({ key }) => key === '' || key.startsWith('connectors'));
   const stray = given.find(({ key }) => STRAY.test(key));
   if (stray)

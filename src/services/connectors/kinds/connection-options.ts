@@ -5,7 +5,7 @@ import { decodePem } from '../../../model/text-file.ts';
 
 /** @throws if the file has no PEM block, because Node takes an empty CA file for none and then trusts the public CAs. */
 export async function readPem(option: string, path: string): Promise<string> {
-  const text = decodePem(await readFile(path));
+  const text = decodePem(await readFile(path), path);
   if (!text.includes('-----BEGIN ')) throw new Error(`${option} must be a PEM file, but has no "-----BEGIN" line`);
   return text;
 }

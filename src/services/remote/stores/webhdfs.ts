@@ -3,7 +3,7 @@
 import { readFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { HttpClient } from '../../../client/http/http-client.ts';
-import { decodeStrictly } from '../../../model/text-file.ts';
+import { decodeText } from '../../../model/text-file.ts';
 import type { HdfsUrl, RemoteSettings } from '../../../settings/remote.ts';
 import { NameNodes } from './name-nodes.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
@@ -59,7 +59,7 @@ async function loginOf(settings: RemoteSettings): Promise<Record<string, string>
   const { 'remote.tokenFile': file, 'remote.token': token, 'remote.user': user } = settings;
   if (file === '') return token ? { delegation: token } : { ...(user && { 'user.name': user }) };
   const text = await readFile(file)
-    .then(decodeStrictly)
+    .then(decodeText)
     .catch(({ code, message }: NodeJS.ErrnoException) => {
       throw new StoreError('rejected', `remote.tokenFile ${file} cannot be read (${code ?? message})`);
     });

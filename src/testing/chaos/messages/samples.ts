@@ -4,7 +4,7 @@
  */
 import { readLimitedFile } from '../../../cli/read-limited.ts';
 import { MIB } from '../../../model/limits.ts';
-import { decodeStrictly } from '../../../model/text-file.ts';
+import { decodeText } from '../../../model/text-file.ts';
 
 export interface Sample {
   readonly value: string;
@@ -22,7 +22,7 @@ const ENVELOPE = ['key', 'headers', 'value'];
 /** @throws RangeError */
 export function readSamples(path: string): Sample[] {
   try {
-    return parseSamples(decodeStrictly(readLimitedFile(path, FILE_BYTES_MAX)));
+    return parseSamples(decodeText(readLimitedFile(path, FILE_BYTES_MAX)));
   } catch (error) {
     throw new RangeError(`cannot read the samples in ${path}: ${(error as Error).message}`);
   }
