@@ -1,6 +1,6 @@
 /** Builds dist/: ES modules for everything, and CommonJS entries for Jest and Node versions that cannot require them. */
 const { execFileSync } = require('node:child_process');
-const { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { cpSync, existsSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
 const { dirname, isAbsolute, join, relative, sep } = require('node:path');
 
 // npx links a clone into its cache, and so runs `prepare`: npm 10 before every command, and npm 11 before the first.
@@ -12,13 +12,6 @@ const isOptional =
   process.env.npm_lifecycle_event === 'prepare' && !['pack', 'publish'].includes(process.env.npm_command);
 const hasCompiler = module.paths.some((folder) => existsSync(join(folder, 'typescript')));
 const root = join(__dirname, '..');
-
-// The `node` package hard-links its binary out of packages that it installs outside the lock file. While those remain,
-// npm distrusts its index of node_modules, and every `npx callboard` rebuilds it. The folder itself stays, because
-// removing it would make its parent newer than the index.
-const leftovers = join(root, 'node_modules', 'node', 'node_modules');
-if (isOptional && existsSync(leftovers))
-  for (const name of readdirSync(leftovers)) rmSync(join(leftovers, name), { recursive: true, force: true });
 
 // A clone does need the portal. Its sources are absent while a container image installs the dependencies.
 const portalBuild = join(root, 'src', 'portal', 'build.js');

@@ -14,7 +14,9 @@ const root = join(__dirname, '..');
 const source = join(root, 'src', 'main.ts');
 const built = join(root, 'dist', 'src', 'main.js');
 // The binary itself, because spawn() cannot run the node_modules/.bin wrapper on Windows.
-const ownNode = join(root, 'node_modules', 'node', 'bin', process.platform === 'win32' ? 'node.exe' : 'node');
+const platform = { win32: 'win', darwin: 'bin-darwin' }[process.platform] ?? process.platform;
+const binary = process.platform === 'win32' ? 'node.exe' : 'node';
+const ownNode = join(root, 'node_modules', `node-${platform}-${process.arch}`, 'bin', binary);
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
 const isStart = process.argv[2] === 'start';
@@ -29,7 +31,7 @@ const isSupported = major > 22 || (major === 22 && minor >= 13) || (major === 20
 
 const INSTALL_HINT = `Node ${process.versions.node} does not run TypeScript.
 Run "npm ci" first: it installs a Node version that does.
-If npm is set to ignore scripts, also run "npm rebuild node --ignore-scripts=false".`;
+If it has none for this platform, such as an Intel Mac, install Node 26 yourself.`;
 const BUILD_HINT = `${built} is missing: the package was packed without its build.
 In the clone, run "npm ci --ignore-scripts=false" and "npm pack --ignore-scripts=false", and install the new package.`;
 

@@ -1,5 +1,6 @@
 /** Entry point of the `callboard` command. Injects the broker functions that the CLI is not allowed to import. */
 
+import { repairJsonParse } from '../runtime/json-parse.ts';
 import type { StartFlags } from './cli/dependencies.ts';
 import { cli, type Dependencies } from './cli/index.ts';
 import { ConfigError, effectiveSettings, loadSettings, type Resolved } from './settings/config.ts';
@@ -36,4 +37,5 @@ const dependencies: Dependencies = {
   },
 };
 
+repairJsonParse();
 process.exitCode = await cli(process.argv.slice(2), dependencies);

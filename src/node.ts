@@ -21,6 +21,7 @@ import {
 import { probeDirect } from '../runtime/disk/direct-io.ts';
 import { timeDurableWrite } from '../runtime/disk/write-duration.ts';
 import { WriteFence } from '../runtime/disk/write-fence.ts';
+import { repairJsonParse } from '../runtime/json-parse.ts';
 import { PORTS_CAN_BE_SHARED } from '../runtime/net/listener.ts';
 import { reach } from '../runtime/net/reachability.ts';
 import { brokerNow, brokerTime, createBrokerTime, useBrokerTime } from '../runtime/platform/broker-now.ts';
@@ -172,6 +173,7 @@ export interface RunOptions {
 
 /** Starts a node with already validated settings. */
 export async function runNode(settings: Settings, options: RunOptions = {}): Promise<RunningNode> {
+  repairJsonParse();
   const live = new LiveSettings(settings);
   const log = { level: createSharedLevel(), format: settings['log.format'] };
   live.watch((current) => setLevel(log.level, current['log.level']));

@@ -2,6 +2,10 @@
 import { writeSync } from 'node:fs';
 import * as module from 'node:module';
 import { Worker } from 'node:worker_threads';
+import { repairJsonParse } from '../json-parse.ts';
+
+// Every worker process loads this module.
+repairJsonParse();
 
 /** A pipe to the parent that works from any thread, even while the event loop is blocked. */
 export const REASON_FD = 4;

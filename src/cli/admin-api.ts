@@ -1,6 +1,6 @@
 /** Calls a node's admin HTTP API with the command's credentials. */
 
-import { json } from 'node:stream/consumers';
+import { text } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { openClient } from '../client/client.ts';
 import { CallboardError } from '../client/errors.ts';
@@ -166,7 +166,9 @@ export async function callAdmin<T>(
         : [`no admin API answers at ${base} (${error.message})`, 'Give its URL with --admin.'];
     throw new CommandError(EXIT.unreachable, message, hint);
   });
-  const body = (await json(response).catch(() => null)) as { error?: ApiFailure } | null;
+  const body = (await text(response)
+    .then(JSON.parse)
+    .catch(() => null)) as { error?: ApiFailure } | null;
   http.close();
   if (response.statusCode === 204 || (response.statusCode === 200 && body !== null)) return body as T;
   throw new AdminRefusal(

@@ -7,6 +7,7 @@ import { hash } from 'node:crypto';
 import * as module from 'node:module';
 import { isMainThread } from 'node:worker_threads';
 import { crc32c } from '@node-rs/crc32';
+import { repairJsonParse } from '../../runtime/json-parse.ts';
 import { freeBuffers } from '../../runtime/threads/collector.ts';
 import { compress, decompress } from '../compression/compression.ts';
 import { openLz4Frame } from '../compression/lz4-frame.ts';
@@ -33,6 +34,8 @@ import type { Result } from '../model/faults.ts';
 import { MIB } from '../model/limits.ts';
 import { type AuditResult, auditBatches } from '../model/timestamp-audit.ts';
 import type { TypedSource } from '../schemas/registry.ts';
+
+repairJsonParse();
 
 // Lets the next pool thread skip compilation, which takes tens of MiB when the sources are TypeScript.
 if (!isMainThread) module.flushCompileCache?.();

@@ -174,7 +174,7 @@ const importRules: readonly ImportRule[] = [
       'src/services/connectors/(?!host/)',
       'src/plugins/index\\.ts$',
       'src/(model/|settings|schemas/|services/remote/stores/|compression/|protocols/(mqtt|amqp)/|client/(http/|received-message))',
-      'runtime/processes/',
+      'runtime/(processes/|json-parse\\.ts$)',
     ],
     others: ['node:', '*'],
     why: 'connectors reach the broker only through the public plugin API',

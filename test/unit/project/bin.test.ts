@@ -124,12 +124,13 @@ needs('posix')('an old Node runs an installed package, and relaunches a clone wi
   const old = oldNode() ?? imitateOldNode(t);
   const installed = layout(t, 'node_modules/callboard', { 'dist/src/main.js': BUILT });
   const version = (await run(old, layout(t, '', { 'src/main.ts': '' }), ['start'])).err;
-  t.regex(version, /does not run TypeScript\.\nRun "npm ci" first.*\n.*npm rebuild node --ignore-scripts=false/);
+  t.regex(version, /does not run TypeScript\.\nRun "npm ci" first.*\n.*install Node 26 yourself/);
   t.regex((await run(old, installed, ['status'])).out, /^built status/);
   t.regex((await run(old, installed, ['start'])).out, /^built start/);
   const clone = layout(t, '', { 'src/main.ts': `${SOURCE}process.exitCode = 7;` });
-  mkdirSync(join(clone, 'node_modules', 'node', 'bin'), { recursive: true });
-  symlinkSync(process.execPath, join(clone, 'node_modules', 'node', 'bin', 'node'));
+  const own = `node-${process.platform === 'darwin' ? 'bin-darwin' : process.platform}-${process.arch}`;
+  mkdirSync(join(clone, 'node_modules', own, 'bin'), { recursive: true });
+  symlinkSync(process.execPath, join(clone, 'node_modules', own, 'bin', 'node'));
   const chosen = await run(old, clone, ['start']);
   t.regex(chosen.out, /^source start \d+ false\n$/);
   t.is(chosen.code, 7);

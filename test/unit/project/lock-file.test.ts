@@ -60,5 +60,13 @@ for (const [name, reason] of Object.entries({
   });
 
 test("the clone's own Node is an exact version of Node 26", (t) => {
-  t.true(semver.satisfies(manifest.devDependencies.node, '26'), 'see "Other platforms" in the testing guide');
+  const pinned = Object.entries(packages['bin/tools/node']?.optionalDependencies ?? {});
+  t.not(pinned.length, 0);
+  for (const [name, version] of pinned)
+    t.true(semver.satisfies(version, '26') && semver.satisfies(version, manifest.engines.node), name);
+});
+
+test('engines excludes the versions whose JSON.parse misreads escaped keys', (t) => {
+  for (const version of ['23.0.0', '24.0.0', '24.22.0', '25.9.0', '26.0.0', '26.12.0'])
+    t.false(semver.satisfies(version, manifest.engines.node), version);
 });

@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { type Context, createContext, Script } from 'node:vm';
+import { jsonRepairScript } from '../../../../runtime/json-parse.ts';
 import { enforceLimits } from '../../../../runtime/processes/limits.ts';
 import { processorMs } from '../../../schemas/time-limit.ts';
 import { EXACT_TEXT } from './exact-text.ts';
@@ -22,6 +23,7 @@ const BUILT_INS =
 
 const setUp = new Script(`(() => {
   const { ${BUILT_INS} } = globalThis;
+  ${jsonRepairScript()}
   ${EXACT_TEXT}
   ${SPELLED_EVALUATION}
   const module = { exports: {} };

@@ -219,7 +219,6 @@ withServer("Debezium's events keep a table in step, as JSON with and without sch
   t.like(await counted(sent + 3), { filtered: 2, deadLetters: 4 }, 'a truncate outdates the earlier dead letters');
 });
 
-// This compares text, because JSON.parse of Node 24.18 can misread an escaped name after it has seen one with a backslash.
 test('JSON text is split into the parts from which it was printed', (t) => {
   const random = new SeededRandom(seedOf(1));
   const some = <T>(make: () => T): T[] => Array.from({ length: random.below(5) }, make);
