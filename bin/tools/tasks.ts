@@ -116,7 +116,6 @@ export const FAMILIES: Readonly<Record<string, Family>> = {
     unnamed: Object.values(generators).flat(),
     named: {
       ...generators,
-      surface: node('bin/tools/surface/record.ts'),
       portal: node('src/portal/build.js'),
       screenshots: node('test/support/portal/screenshots.ts'),
     },

@@ -1,4 +1,4 @@
-/** The declarations that the API reference and the record of the public surface leave out. */
+/** The declarations that the API reference leaves out. */
 
 /** The instances of all other classes come from a function or a method. */
 export const CONSTRUCTED_BY_PROGRAMS = ['BusinessId', 'CallboardError'];

@@ -3,12 +3,12 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
-import { routeSurface } from '../../../bin/tools/surface/routes.ts';
 import { advanceClock, DAY_MS, withOwnClock } from '../../support/operator/clock.ts';
 import { consumerNamed } from '../../support/operator/consumers.ts';
 import { EXEMPT, READ_ONLY } from '../../support/operator/coverage.ts';
 import { isOwed, Ledger } from '../../support/operator/ledger.ts';
 import { ACTIONS, plan, planWithStandby } from '../../support/operator/plan.ts';
+import { adminRoutes } from '../../support/operator/routes.ts';
 import { shrink } from '../../support/operator/shrink.ts';
 
 type Command = Awaited<ReturnType<typeof fullCommandTree>>;
@@ -18,7 +18,7 @@ const commandsOf = ({ commands }: Command): string[] =>
   );
 
 test('every command and route is a step, is read-only, or is exempt with a reason', async (t) => {
-  const routes = Object.keys((await routeSurface())['routes of the admin port'] ?? {});
+  const routes = await adminRoutes();
   const changingRoutes = routes
     .filter((route) => !route.startsWith('GET '))
     .map((route) => route.replace('/api/v1', ''));

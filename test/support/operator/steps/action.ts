@@ -15,7 +15,7 @@ export interface Draw {
 
 export interface Action {
   readonly name: string;
-  /** The commands and routes of the public surface that it issues. */
+  /** The commands and routes that it issues. */
   readonly covers: readonly string[];
   /** Default: 1. */
   readonly weight?: number;
