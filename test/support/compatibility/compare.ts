@@ -11,23 +11,6 @@ export function differences(recorded: unknown, actual: unknown, path = ''): stri
   return Object.entries(recorded).flatMap(([key, value]) => differences(value, actual[key], `${path}.${key}`));
 }
 
-/** Sets of public names, by the interface that they belong to. */
-export type Names = Record<string, string[]>;
-
-export const unique = (names: readonly string[]): string[] => [...new Set(names)].sort();
-
-export const missingNames = (recorded: Names, actual: Names): string[] =>
-  Object.entries(recorded).flatMap(([owner, names]) =>
-    names.filter((name) => !actual[owner]?.includes(name)).map((name) => `${owner}: ${name}`),
-  );
-
-/** The path and type of every leaf of a JSON value, such as `.parts[].offset:number`. */
-export function keyPaths(value: unknown, path = ''): string[] {
-  if (Array.isArray(value)) return [`${path}[]`, ...value.flatMap((item) => keyPaths(item, `${path}[]`))];
-  if (isObject(value)) return Object.entries(value).flatMap(([key, item]) => keyPaths(item, `${path}.${key}`));
-  return [`${path}:${value === null ? 'null' : typeof value}`];
-}
-
 /** Converts a value to plain JSON with bytes as hex. Values under a `volatile` key are replaced by their type. */
 export function toJson(value: unknown, volatile: readonly string[] = []): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('hex');

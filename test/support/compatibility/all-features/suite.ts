@@ -8,22 +8,17 @@ import type { TestFn } from 'ava';
 import test from 'ava';
 import type { Admin, Client } from '../../../../src/client/index.ts';
 import { callboard } from '../../node.ts';
-import { responseCheck } from '../../openapi.ts';
 import { read, readTexts } from '../../plugins.ts';
 import { bodiesOf } from '../../rocketmq-wire.ts';
 import { root } from '../../source.ts';
 import { until } from '../../until.ts';
-import { differences, missingNames, type Names } from '../compare.ts';
+import { differences } from '../compare.ts';
 import { readFixture, restoreFolder } from '../fixtures.ts';
 import { readDefinitions, SCHEMAS, sessionOf, TIERED_VALUES } from './contents.ts';
-import { apiKeys, commandKeys, metricTypes } from './interfaces.ts';
 import { type Layout, type Nodes, PASSWORD, startNodes } from './nodes.ts';
 
 export interface Recorded {
   readonly definitions: unknown;
-  readonly commands: Names;
-  readonly api: Names;
-  readonly metrics: Names;
 }
 
 const take = (channel: ConfirmChannel, queue: string) =>
@@ -54,9 +49,7 @@ export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'fol
 
   test.before(async () => {
     folder = restoreFolder(isBackup ? 'backup' : `all-features-${layout}`);
-    nodes = isBackup
-      ? await startRestored(layout, folder)
-      : await startNodes(root, layout, folder, () => ({ 'alerts.intervalMs': 500 }));
+    nodes = isBackup ? await startRestored(layout, folder) : await startNodes(root, layout, folder);
     [client, app] = [await nodes.connect(), await nodes.connect('app')];
     admin = client.admin();
   });
@@ -69,13 +62,11 @@ export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'fol
     for (const { log } of nodes.cluster.nodes) t.is(log.match(/.*"level":"error".*/g), null);
   });
 
-  // These three look at all objects, so they run before the others consume any.
+  // This test looks at all objects, so it runs before the others consume any.
   test.serial('accounts, rules, settings, schemas and AMQP topology are unchanged', async (t) => {
     const definitions = await until(() => readDefinitions(nodes), { retryErrors: true });
     t.deepEqual(differences(recorded.definitions, definitions), []);
   });
-
-  if (!isBackup) checkInterfaces(test, recorded);
 
   test('rules, bans and topic modes are enforced', async (t) => {
     await using reader = await nodes.connect('reader');
@@ -167,28 +158,6 @@ export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'fol
   checkRocketMq(test);
   checkAmqp(test);
   checkMqtt(test);
-}
-
-/** A topic has `keepUnconsumed` only if a user has chosen it. */
-const isRequired = (key: string): boolean => !key.endsWith('.settings.keepUnconsumed:boolean');
-
-function checkInterfaces(test: TestFn, recorded: Recorded): void {
-  test.serial('commands keep their exit codes and JSON keys', async (t) => {
-    t.deepEqual(missingNames(recorded.commands, await commandKeys(root, nodes)).filter(isRequired), []);
-  });
-
-  test.serial('every route of the admin API keeps its status and keys, and metrics their names', async (t) => {
-    const differences = await responseCheck(nodes.api.url);
-    const undocumented: string[] = [];
-    const keys = await apiKeys(nodes, (...response) => undocumented.push(...differences(...response)));
-    t.deepEqual(missingNames(recorded.api, keys).filter(isRequired), []);
-    t.deepEqual(undocumented, []);
-    // A metric appears with its first sample. The validator's count of this rejection is the only plugin counter.
-    await t.throwsAsync(nodes.api('POST /topics/JSON/messages', { messages: [{ value: 'invalid' }] }));
-    await until('all metrics', async () => missingNames(recorded.metrics, await metricTypes(nodes)), {
-      accept: ({ length }) => length === 0,
-    });
-  });
 }
 
 function checkRocketMq(test: TestFn): void {

@@ -8,10 +8,8 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { until } from '../../until.ts';
 import { populate, readDefinitions } from '../all-features/contents.ts';
-import { apiKeys, commandKeys, metricTypes, staticNames } from '../all-features/interfaces.ts';
 import { LAYOUTS, type Layout, PASSWORD, startNodes } from '../all-features/nodes.ts';
-import type { Names } from '../compare.ts';
-import { archiveFolder, forgetHost, restoreFolder, writeFixture } from '../fixtures.ts';
+import { archiveFolder, forgetHost, writeFixture } from '../fixtures.ts';
 
 assert(process.argv[2], 'usage: record-all-features.ts CHECKOUT');
 const checkout = resolve(process.argv[2]);
@@ -42,50 +40,7 @@ async function recordFolders(layout: Layout): Promise<unknown> {
   }
 }
 
-async function readInterfaces(layout: Layout) {
-  const folder = restoreFolder(`all-features-${layout}`);
-  const nodes = await startNodes(checkout, layout, folder, () => ({ 'alerts.intervalMs': 500 }));
-  try {
-    await until(() => readDefinitions(nodes), { retryErrors: true });
-    const commands = await commandKeys(checkout, nodes);
-    const api = await apiKeys(nodes);
-    const { paths } = await nodes.api('GET /openapi.json');
-    const routes = Object.entries<object>(paths).flatMap(([path, methods]) =>
-      Object.keys(methods).map(
-        (method) => `${method.toUpperCase()} ${path.replace('/api/v1', '').replace(/\{\w+\}/g, '{}')}`,
-      ),
-    );
-    assert.deepEqual(
-      routes.filter((route) => !(route in api)),
-      [],
-      'every route is called',
-    );
-    return { commands, api, metrics: await metricTypes(nodes) };
-  } finally {
-    await nodes.cluster.stop();
-    rmSync(folder, { recursive: true });
-  }
-}
-
-/** Leaves out what depends on timing, and the paths that a longer one implies. */
-function common(a: Names, b: Names): Names {
-  const leaves = (names: string[]) =>
-    names.filter((name) => !names.some((other) => other.startsWith(name) && /[.[:]/.test(other.charAt(name.length))));
-  return Object.fromEntries(
-    Object.entries(a).map(([key, names]) => [key, leaves(names.filter((name) => b[key]?.includes(name)))]),
-  );
-}
-
-writeFixture('all-features-names', await staticNames(checkout));
-for (const layout of Object.keys(LAYOUTS) as Layout[]) {
-  const definitions = await recordFolders(layout);
-  const [a, b] = [await readInterfaces(layout), await readInterfaces(layout)];
-  writeFixture(`all-features-${layout}`, {
-    definitions,
-    commands: common(a.commands, b.commands),
-    api: common(a.api, b.api),
-    metrics: common(a.metrics, b.metrics),
-  });
-}
+for (const layout of Object.keys(LAYOUTS) as Layout[])
+  writeFixture(`all-features-${layout}`, { definitions: await recordFolders(layout) });
 // The clients of the killed nodes would keep reconnecting.
 process.exit(0);

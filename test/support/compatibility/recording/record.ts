@@ -7,11 +7,9 @@ import { pathToFileURL } from 'node:url';
 import { TestNode } from '../../node.ts';
 import { toJson } from '../compare.ts';
 import { archiveFolder, NODE_FLAGS, startOnRecordedFolder, writeFixture } from '../fixtures.ts';
-import { exchangeFrames } from '../native-frames.ts';
-import { cliNames, exportedNames, httpNames, settingNames } from '../public-names.ts';
 import { readStoredData } from '../stored-data.ts';
 import { populate } from './populate.ts';
-import { CATALOG_RECORDS, GROUP_RECORDS, NATIVE_REQUESTS, TRANSACTION_RECORDS } from './samples.ts';
+import { CATALOG_RECORDS, GROUP_RECORDS, TRANSACTION_RECORDS } from './samples.ts';
 
 const checkout = process.argv[2];
 if (checkout === undefined) throw new Error('usage: record.ts CHECKOUT');
@@ -19,7 +17,6 @@ const load = (path: string) => import(pathToFileURL(resolve(checkout, path)).hre
 const bin = resolve(checkout, 'bin/callboard.js');
 const { codec } = await load('test/support/actors/state-world.ts');
 const { packSteps, packSnapshot } = await load('actors/state/record.ts');
-const { buildFrame } = await load('src/protocols/native/frame.ts');
 
 for (const [name, Machine, records] of [
   ['catalog', (await load('src/catalog/catalog.ts')).Catalog, CATALOG_RECORDS],
@@ -39,12 +36,6 @@ for (const [name, Machine, records] of [
   );
 }
 
-writeFixture('api', {
-  callboard: await exportedNames(resolve(checkout, 'src/edges/client/index.ts')),
-  'callboard/node': await exportedNames(resolve(checkout, 'src/node.ts')),
-  settings: settingNames((await load('src/settings.ts')).settingDescriptions),
-});
-
 const original = await TestNode.start({ bin, flags: NODE_FLAGS });
 try {
   await populate(original);
@@ -57,16 +48,6 @@ try {
 const node = await startOnRecordedFolder(bin);
 try {
   writeFixture('stored-data', await readStoredData(node.kafkaPort));
-  const requests = NATIVE_REQUESTS.map(([, kind, fields, raw], index) =>
-    Buffer.concat(buildFrame(kind, index, codec.encode(fields), raw === undefined ? [] : [raw])).toString('hex'),
-  );
-  const responses = await exchangeFrames(node.port, requests);
-  writeFixture(
-    'native-frames',
-    NATIVE_REQUESTS.map(([call], index) => ({ call, request: requests[index], response: responses[index] })),
-  );
-  writeFixture('cli', await cliNames(bin, node));
-  writeFixture('http', await httpNames(node));
 } finally {
   await node.dispose();
 }

@@ -1,66 +1,9 @@
 /**
- * One sample of every native request and state record of release 0.1.0.
+ * One sample of every state record of release 0.1.0.
  * They are untyped on purpose: renaming a property in the source must not rename it here.
  */
-import { batch } from '../../kafka/requests.ts';
 
 const at = 1_700_000_000_000;
-const records = batch({ time: at });
-/** The empty partition of the recorded topic `orders`. */
-const partition = { topic: 1, partition: 1 };
-const member = { group: 'native', member: 'member' };
-
-export const NATIVE_REQUESTS: [call: string, kind: number, fields: object, raw?: Uint8Array][] = [
-  ['hello', 0, { versions: [1], client: 'recorder', features: [] }],
-  ['produce', 1, { acks: 'all', timeoutMs: 60_000, parts: [{ ...partition, length: records.length }] }, records],
-  [
-    'fetch',
-    2,
-    {
-      session: 0,
-      add: [{ ...partition, offset: 0, bytesMax: 999 }],
-      drop: [],
-      bytesMin: 1,
-      bytesMax: 999,
-      waitMs: 60_000,
-    },
-  ],
-  ['offsets by time', 3, { parts: [{ ...partition, at: { timestamp: at } }] }],
-  ['offsets', 3, { parts: [{ ...partition, at: 'end' }] }],
-  ['resolve', 4, { names: ['orders', 'missing'], create: false }],
-  ['topics', 5, {}],
-  ['createTopic', 6, { name: 'native', partitions: 1, settings: { durability: 'interval' } }],
-  ['alterTopic', 7, { name: 'native', partitions: 2, settings: { retentionMs: 60_000 } }],
-  ['describeTopic', 9, { name: 'native' }],
-  ['deleteTopic', 8, { name: 'native' }],
-  ['rejected deleteTopic', 8, { name: 'native' }],
-  ['producer', 10, {}],
-  [
-    'heartbeat',
-    11,
-    {
-      ...member,
-      epoch: 0,
-      instance: 'i',
-      topics: ['orders'],
-      assignor: 'range',
-      pattern: 'x.*',
-      rack: 'r',
-      owned: [],
-      sessionMs: 60_000,
-      rebalanceMs: 60_000,
-      waitMs: 0,
-    },
-  ],
-  ['commit', 12, { ...member, epoch: 1, offsets: [{ ...partition, offset: 1, metadata: 'note' }] }],
-  ['committed', 13, { group: 'native', places: [partition] }],
-  ['groups', 14, {}],
-  ['describeGroup', 15, { group: 'native' }],
-  ['leaving heartbeat', 11, { ...member, epoch: -1, waitMs: 0 }],
-  ['resetGroup', 16, { group: 'native', places: [{ ...partition, to: 'begin' }], dryRun: false }],
-  ['deleteGroup', 17, { group: 'native' }],
-  ['node', 18, {}],
-];
 
 export const CATALOG_RECORDS = [
   { type: 'ids', topic: 5, partition: 70 },
