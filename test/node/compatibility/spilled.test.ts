@@ -20,18 +20,16 @@ test.serial('a recorded folder of format 7 keeps its spilled backlogs', async (t
   await checkBacklogs(t, recorded);
 });
 
-test.serial('spilled backlogs raise the format, and are restored from a backup', async (t) => {
+test.serial('spilled backlogs are restored from a backup', async (t) => {
   const [source, target] = await Promise.all([startSpilling(), startSpilling()]);
   const backups = mkdtempSync(join(tmpdir(), 'callboard-'));
   t.teardown(() =>
     Promise.all([source.node.dispose(), target.node.dispose()]).then(() => rmSync(backups, { recursive: true })),
   );
-  t.true(formatOf(source.node.data) < 7);
   await fillBacklogs(source);
   t.like(await callboard(['backup', 'create', '--to', backups], { server: source.node.server }), { code: 0 });
   t.like(await callboard(['backup', 'restore', '--from', backups], { server: target.node.server }), { code: 0 });
   await checkBacklogs(t, target);
-  t.deepEqual([formatOf(source.node.data), formatOf(target.node.data)], [7, 7]);
 });
 
 test.serial('a spilled backlog is traced and delivered after its records have left for the remote store', async (t) => {

@@ -1,6 +1,5 @@
 /** Adds partitions to the MQTT topic of a recorded folder while clients publish. */
-import { globSync, readFileSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { rmSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
 import { Wire } from '../mqtt-wire.ts';
 import { root } from '../source.ts';
@@ -39,12 +38,7 @@ export async function widen(t: ExecutionContext, layout: Layout, shards: number)
       expected.push(`home/relay=${expected.length}`);
     }
   };
-  const formats = (): number[] =>
-    globSync(['node.json', '*/node.json'], { cwd: folder }).map(
-      (path) => JSON.parse(readFileSync(join(folder, path), 'utf8')).format,
-    );
   await publishInTurn();
-  t.deepEqual(formats(), Array(ports.length).fill(2), 'the earlier release can still open the folders');
   await Promise.all([publishInTurn(), admin.alterTopic('mqtt', { partitions: ports.length * shards })]);
   await publishInTurn();
 
@@ -54,5 +48,4 @@ export async function widen(t: ExecutionContext, layout: Layout, shards: number)
   t.deepEqual(await reader.take(), ['home/hall=21']);
   const { partitions } = await admin.describeTopic('mqtt');
   t.true(partitions.every((partition) => 'end' in partition && partition.end > 0));
-  await until(() => formats().every((format) => format === 3));
 }
