@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import test, { type TestFn } from 'ava';
+import { PREVIOUS_RELEASE } from './check-out.ts';
 import { findPostgres, findProgram } from './find-program.ts';
 import { checkStageHas } from './stage.ts';
 
@@ -39,7 +40,7 @@ const PROBES = {
   // Maven downloads Hadoop.
   hdfs: program('mvn', 'REQUIRE_HDFS'),
   history: () =>
-    spawnSync('git', ['cat-file', '-e', '75638888^{commit}'], { cwd: import.meta.dirname }).status === 0
+    spawnSync('git', ['cat-file', '-e', `${PREVIOUS_RELEASE}^{commit}`], { cwd: import.meta.dirname }).status === 0
       ? null
       : 'needs the Git history',
   aioquic: python('aioquic', 'REQUIRE_AIOQUIC'),

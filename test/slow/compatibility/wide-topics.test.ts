@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { open, subscribe } from '../../support/amqp/harness.ts';
-import { checkOut } from '../../support/check-out.ts';
+import { binOf, checkOut, connectOf } from '../../support/check-out.ts';
+import { RELEASE_0_3 } from '../../support/compatibility/jobs/contents.ts';
 import { persistent, Wire } from '../../support/mqtt-wire.ts';
 import { freePort, type NodeOptions, TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
@@ -22,7 +23,7 @@ const below = mkdtempSync(join(tmpdir(), 'callboard-wide-'));
 const written = join(below, 'written');
 process.once('exit', () => rmSync(below, { recursive: true, force: true }));
 
-async function start(t: ExecutionContext, options: NodeOptions) {
+async function start(t: ExecutionContext, options: NodeOptions, connectClient = connect) {
   const [mqtt, amqp] = [await freePort(), await freePort()];
   const flags = [`--mqtt-port=${mqtt}`, `--amqp-port=${amqp}`, ...(options.flags ?? [])];
   const node = await TestNode.start({ ...options, flags });
@@ -42,7 +43,7 @@ async function start(t: ExecutionContext, options: NodeOptions) {
     },
     /** The end offset of each partition, for both topics. */
     async ends(): Promise<number[][]> {
-      await using client = await connect({ server: node.server });
+      await using client = await connectClient({ server: node.server });
       const topics = await Promise.all(['mqtt', 'amqp'].map((name) => client.admin().describeTopic(name)));
       return topics.map(({ partitions }) => partitions.map((partition) => ('end' in partition ? partition.end : -1)));
     },
@@ -50,10 +51,13 @@ async function start(t: ExecutionContext, options: NodeOptions) {
 }
 
 test.before(async (t) => {
-  const checkout = checkOut('2bbf21c3');
   // A hook cannot register a teardown, and its connections end with the node.
   const owner = { teardown() {} } as unknown as ExecutionContext;
-  const old = await start(owner, { shards: OLD_SHARDS, data: written, bin: join(checkout, 'bin', 'callboard.js') });
+  const old = await start(
+    owner,
+    { shards: OLD_SHARDS, data: written, bin: binOf(RELEASE_0_3) },
+    await connectOf(checkOut(RELEASE_0_3)),
+  );
   try {
     const { channel } = await open(owner, old.amqp);
     for (const name of RECEIVERS) {
@@ -69,7 +73,6 @@ test.before(async (t) => {
     cpSync(written, `${written}-copy`, { recursive: true });
   } finally {
     await old.node.dispose();
-    rmSync(checkout, { recursive: true });
   }
 });
 

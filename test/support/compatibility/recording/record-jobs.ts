@@ -6,9 +6,7 @@ import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import type { Client } from '../../../../src/client/index.ts';
-import { checkOut } from '../../check-out.ts';
+import { checkOut, connectOf } from '../../check-out.ts';
 import { callboard, TestNode } from '../../node.ts';
 import { root } from '../../source.ts';
 import { archiveFolder, forgetHost } from '../fixtures.ts';
@@ -21,8 +19,8 @@ const bin = join(checkout, 'bin/callboard.js');
 const folder = mkdtempSync(join(tmpdir(), 'callboard-'));
 const node = await TestNode.start({ bin, shards: 1, data: join(folder, 'data') });
 try {
-  const { connect } = await import(pathToFileURL(join(checkout, 'src/client/index.ts')).href);
-  const client: Client = await connect({ server: node.server });
+  const connect = await connectOf(checkout);
+  const client = await connect({ server: node.server });
   const queues = await (format === 9 ? fillDates : fillEveryState)(client);
   if (format === 8) queues.push(...(await fillNewStates(client)));
   const listing: Listing = {};
@@ -45,7 +43,7 @@ try {
   archiveFolder(folder, `format-${format}-jobs`);
 } finally {
   await node.dispose();
-  for (const path of [folder, ...(format === 7 ? [checkout] : [])]) rmSync(path, { recursive: true });
+  rmSync(folder, { recursive: true });
 }
 // The workers of the killed node would keep reconnecting.
 process.exit(0);
