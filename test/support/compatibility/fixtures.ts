@@ -41,6 +41,21 @@ export function archiveFolder(folder: string, archive = RELEASE_ARCHIVE): void {
 export const readArchive = (archive: string): ArchivedFile[] =>
   decode(brotliDecompressSync(fs.readFileSync(archivePath(archive)))) as ArchivedFile[];
 
+/** Parses the file `recorded.json` of an archive. */
+export function readRecorded<T>(archive: string): T {
+  const [, , json] = readArchive(archive).find(([path]) => path === 'recorded.json') ?? [];
+  return JSON.parse(new TextDecoder().decode(json));
+}
+
+/** Sets the clock of this process, and of the processes that it starts from now on, so that a recording has a fixed age. */
+export function setClock(unixMs: number): void {
+  const { now } = Date;
+  const shiftMs = unixMs - now();
+  Date.now = () => now() + shiftMs;
+  const source = `const { now } = Date; Date.now = () => now() + ${shiftMs};`;
+  process.env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} --import=data:text/javascript,${encodeURIComponent(source)}`;
+}
+
 export function writeArchive(archive: string, paths: readonly string[], read: (path: string) => Uint8Array): void {
   const files = paths.map((path): ArchivedFile => {
     const bytes = read(path);

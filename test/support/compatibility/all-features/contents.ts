@@ -41,8 +41,11 @@ export const SCHEMAS = {
   },
 };
 
-/** Leaves its connections open, because leases, unacknowledged messages and wills depend on them. */
-export async function populate(nodes: Nodes): Promise<void> {
+/**
+ * Leaves its connections open, because leases, unacknowledged messages and wills depend on them.
+ * @param addMore runs before the last step, which takes a short lease.
+ */
+export async function populate(nodes: Nodes, addMore?: (root: Client) => Promise<void>): Promise<void> {
   const root = await nodes.connect();
   await addAccounts(root);
   const app = await nodes.connect('app');
@@ -57,6 +60,7 @@ export async function populate(nodes: Nodes): Promise<void> {
   // Nothing may expire, however old the recording is.
   for (const { name } of await root.admin().listTopics())
     await root.admin().alterTopic(name, { settings: { retentionMs: -1 } });
+  await addMore?.(root);
   await app.producer().send({ topic: 'leased', value: 'held' });
   await app
     .queue({ queue: 'leased', topics: 'leased', settings: { leaseMs: 10_000, backoff: { type: 'fixed', delayMs: 1 } } })

@@ -1,11 +1,12 @@
-/** Starts the nodes of the recordings that use every feature, with the code of either release, and connects clients. */
+/** Starts the nodes of the recordings that use every feature, with the nodes and the client of any release, and connects clients. */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { connect as connectAmqp } from 'amqplib';
-import { connect } from '../../../../src/client/index.ts';
 import type { Settings } from '../../../../src/settings/settings.ts';
+import { connectOf } from '../../check-out.ts';
 import { apiClient, basic } from '../../http.ts';
 import { type ConnectOptions, Wire } from '../../mqtt-wire.ts';
+import { example } from '../../plugins.ts';
 import { Remoting } from '../../rocketmq-wire.ts';
 import { type ClusterOptions, startCluster } from '../../start.ts';
 
@@ -15,6 +16,14 @@ export type Layout = keyof typeof LAYOUTS;
 export const PASSWORD = 'a-recorded-password';
 export const SIGNING_KEY = 'a-recorded-signing-key';
 export const YEAR_MS = 365 * 86_400_000;
+export const PLUGINS = ['counter', 'redact'].map(example);
+
+/** Restored nodes try their peers' old addresses at first, so a recording uses addresses on which no test listens. */
+export const recordedAddress = (node: number): Partial<Settings> => ({
+  'cluster.host': `127.86.0.${node}`,
+  'cluster.advertised': `127.86.0.${node}:7626`,
+  'cluster.port': 7626,
+});
 
 /**
  * @param checkout the root of the release to run.
@@ -27,6 +36,7 @@ export async function startNodes(
   more: (node: number) => Partial<Settings> = () => ({}),
 ) {
   const release = await import(pathToFileURL(join(checkout, 'src/testing/cluster.ts')).href);
+  const connect = await connectOf(checkout);
   const options: ClusterOptions = {
     nodes: LAYOUTS[layout],
     settings: (node) => ({
@@ -47,7 +57,7 @@ export async function startNodes(
       'scheduler.checksMax': 10_000,
       'remote.url': pathToFileURL(join(folder, 'store')).href,
       'remote.intervalMs': 200,
-      plugins: ['counter', 'redact'].map((name) => join(checkout, 'docs/examples/plugins', `${name}.ts`)).join(),
+      plugins: PLUGINS.join(),
       'plugin.deadlineMs': 60_000,
       ...more(node),
     }),

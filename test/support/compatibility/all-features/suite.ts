@@ -1,5 +1,5 @@
 /**
- * Opens folders that commit 75638888 left after kill -9, and checks everything in contents.ts. A failure here means a
+ * Opens folders that earlier code left after kill -9, and checks everything in contents.ts. A failure here means a
  * breaking change: fix the code instead of recording the folders again. Each test uses objects of its own.
  */
 import { rmSync } from 'node:fs';
@@ -7,6 +7,7 @@ import type { ConfirmChannel, GetMessage } from 'amqplib';
 import type { TestFn } from 'ava';
 import test from 'ava';
 import type { Admin, Client } from '../../../../src/client/index.ts';
+import type { Settings } from '../../../../src/settings/settings.ts';
 import { callboard } from '../../node.ts';
 import { read, readTexts } from '../../plugins.ts';
 import { bodiesOf } from '../../rocketmq-wire.ts';
@@ -17,8 +18,19 @@ import { readFixture, restoreFolder } from '../fixtures.ts';
 import { readDefinitions, SCHEMAS, sessionOf, TIERED_VALUES } from './contents.ts';
 import { type Layout, type Nodes, PASSWORD, startNodes } from './nodes.ts';
 
-export interface Recorded {
+export interface Recording {
+  readonly archive: string;
+  readonly layout: Layout;
+  /** What `readDefinitions` returned at the time of the recording. */
   readonly definitions: unknown;
+  readonly isBackup?: boolean;
+  readonly settings?: Partial<Settings>;
+}
+
+export interface Opened {
+  readonly folder: string;
+  /** The administrator's client. */
+  readonly client: Client;
 }
 
 const take = (channel: ConfirmChannel, queue: string) =>
@@ -39,17 +51,29 @@ async function startRestored(layout: Layout, folder: string): Promise<Nodes> {
 /** Each test file checks one recording. */
 let nodes: Nodes;
 
+/** Checks a recording of commit 75638888. */
 export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'folders'): void {
   const isBackup = from === 'backup';
-  const recorded = readFixture<Recorded>(`all-features-${isBackup ? 'cluster' : layout}`);
+  const { definitions } = readFixture<Pick<Recording, 'definitions'>>(`all-features-${isBackup ? 'cluster' : layout}`);
+  checkFeatures({ archive: isBackup ? 'backup' : `all-features-${layout}`, layout, definitions, isBackup });
+}
+
+/** Returns a function with which further tests reach the running nodes. */
+export function checkFeatures({
+  archive,
+  layout,
+  definitions,
+  isBackup = false,
+  settings = {},
+}: Recording): () => Opened {
   let folder: string;
   let client: Client;
   let app: Client;
   let admin: Admin;
 
   test.before(async () => {
-    folder = restoreFolder(isBackup ? 'backup' : `all-features-${layout}`);
-    nodes = isBackup ? await startRestored(layout, folder) : await startNodes(root, layout, folder);
+    folder = restoreFolder(archive);
+    nodes = isBackup ? await startRestored(layout, folder) : await startNodes(root, layout, folder, () => settings);
     [client, app] = [await nodes.connect(), await nodes.connect('app')];
     admin = client.admin();
   });
@@ -64,8 +88,8 @@ export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'fol
 
   // This test looks at all objects, so it runs before the others consume any.
   test.serial('accounts, rules, settings, schemas and AMQP topology are unchanged', async (t) => {
-    const definitions = await until(() => readDefinitions(nodes), { retryErrors: true });
-    t.deepEqual(differences(recorded.definitions, definitions), []);
+    const found = await until(() => readDefinitions(nodes), { retryErrors: true });
+    t.deepEqual(differences(definitions, found), []);
   });
 
   test('rules, bans and topic modes are enforced', async (t) => {
@@ -158,6 +182,7 @@ export function checkRecording(layout: Layout, from: 'folders' | 'backup' = 'fol
   checkRocketMq(test);
   checkAmqp(test);
   checkMqtt(test);
+  return () => ({ folder, client });
 }
 
 function checkRocketMq(test: TestFn): void {

@@ -48,7 +48,9 @@ function handle({ id, attempt, log, progress }: RunningJob): unknown {
   progress(attempt);
   if (id === 'running') return new Promise(() => {});
   if (id === 'completed' && attempt === 2) return { sent: true };
-  throw new Error(`error ${attempt} of ${id}`);
+  // A job stores the stack of its error, which would have the paths of the recording machine.
+  const message = `error ${attempt} of ${id}`;
+  throw Object.assign(new Error(message), { stack: `Error: ${message}` });
 }
 
 /** Leaves the job `running` with a worker that takes no other job. */

@@ -17,7 +17,7 @@ import { start, temporaryFolder } from '../../backup/support.ts';
 import { recordsIn } from '../../mirror/support.ts';
 import { until } from '../../until.ts';
 import { differences } from '../compare.ts';
-import { readArchive, restoreFolder } from '../fixtures.ts';
+import { readRecorded, restoreFolder, setClock } from '../fixtures.ts';
 import { DOWNTIME_MS, idsOf, type Listing, listAll, SET_ASIDE } from './contents.ts';
 
 /** With one shard, a node runs in this thread and reads its clock. */
@@ -100,7 +100,7 @@ const countsOf = (counts: Partial<Record<JobState, number>>) => ({
 type Check = (t: ExecutionContext, jobs: Jobs, client: Client) => Promise<void>;
 
 /** By queue. The lease of the job `running` lasts for days, except in `timers`. */
-const EVERY_STATE: Record<string, Check> = {
+export const EVERY_STATE = {
   async run(t, jobs) {
     t.deepEqual(await jobs.result('completed'), { sent: true });
     await t.throwsAsync(jobs.result('failed'), { code: 'JOB_FAILED', message: /error 2 of failed/ });
@@ -162,7 +162,7 @@ const EVERY_STATE: Record<string, Check> = {
     t.deepEqual(await jobs.counts(), countsOf({ running: 1 }));
     t.deepEqual(await duplicatesAmong(jobs, UNFINISHED), ['running']);
   },
-};
+} satisfies Record<string, Check>;
 
 const timersOf =
   (afterLease: string): Check =>
@@ -235,11 +235,8 @@ async function checkDuplicates(t: ExecutionContext, client: Client): Promise<voi
 /** Each test file checks one recording, because it sets the clock of its process. */
 export function checkRecording(format: 7 | 8 | 9): void {
   const archive = `format-${format}-jobs`;
-  const [, , json] = readArchive(archive).find(([path]) => path === 'recorded.json') ?? [];
-  const { at, listing }: { at: number; listing: Listing } = JSON.parse(new TextDecoder().decode(json));
-  const { now } = Date;
-  const shiftMs = at + DOWNTIME_MS - now();
-  Date.now = () => now() + shiftMs;
+  const { at, listing } = readRecorded<{ at: number; listing: Listing }>(archive);
+  setClock(at + DOWNTIME_MS);
   const checks = {
     7: { ...EVERY_STATE, timers: timersOf('running #2') },
     8: { ...EVERY_STATE, ...NEW_STATES, timers: timersOf('follower #1') },

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { until } from '../../until.ts';
 import { populate, readDefinitions } from '../all-features/contents.ts';
-import { LAYOUTS, type Layout, PASSWORD, startNodes } from '../all-features/nodes.ts';
+import { LAYOUTS, type Layout, PASSWORD, recordedAddress, startNodes } from '../all-features/nodes.ts';
 import { archiveFolder, forgetHost, writeFixture } from '../fixtures.ts';
 
 assert(process.argv[2], 'usage: record-all-features.ts CHECKOUT');
@@ -17,14 +17,9 @@ const checkout = resolve(process.argv[2]);
 async function recordFolders(layout: Layout): Promise<unknown> {
   const folder = mkdtempSync(join(tmpdir(), 'callboard-'));
   mkdirSync(join(folder, 'store'));
-  // Restored nodes try their peers' old addresses at first, so these are addresses on which no test listens.
   const nodes = await startNodes(checkout, layout, folder, (node) => ({
     'admin.password': PASSWORD,
-    ...(layout === 'cluster' && {
-      'cluster.host': `127.86.0.${node}`,
-      'cluster.advertised': `127.86.0.${node}:7626`,
-      'cluster.port': 7626,
-    }),
+    ...(layout === 'cluster' && recordedAddress(node)),
   }));
   try {
     await populate(nodes);
