@@ -6,7 +6,7 @@
  * retries may also store a message twice or late, which other consumers then see. A RocketMQ consumer whose
  * acknowledgement failed during its node's restart may get that message once more later.
  *
- * With `--from CHECKOUT`, the run begins as an upgrade from the release in that checkout, which is followed by a
+ * With `--from CHECKOUT`, the run begins as an upgrade from the previous release in that checkout, which is followed by a
  * rebalance. `TEST_SHARDS=3` gives each node three shards.
  *
  * The run fails if a message is lost, repeated or reordered, or if a client sees an error or a pause of more than 15 s.
