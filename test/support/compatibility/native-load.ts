@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../../src/client/index.ts';
 import { until } from '../until.ts';
 
-const PAUSE_MS = 250;
+const PAUSE_MS = 1_000;
 const KEYS = ['a', 'b', 'c'];
 const SLOW = { timeoutMs: 120_000, retryErrors: true };
 
