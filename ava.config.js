@@ -11,7 +11,6 @@ const LONGEST = [
   'package/package',
   'docs/pages',
   'portal/portal',
-  'jobs/releases',
   'rolling-upgrade',
   'apps/charges',
   'heap/mixes',
