@@ -1,6 +1,6 @@
 /**
  * Records a data folder, a backup and the listed jobs for jobs/suite.ts: `node test/support/compatibility/recording/record-jobs.ts FORMAT`.
- * Format 7 runs the node and the client of 0.3.0, from the Git history. The later formats run this checkout.
+ * It runs the node and the client of the format's release, from the Git history.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -8,13 +8,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { checkOut, connectOf } from '../../check-out.ts';
 import { callboard, TestNode } from '../../node.ts';
-import { root } from '../../source.ts';
 import { archiveFolder, forgetHost } from '../fixtures.ts';
 import { fillDates, fillEveryState, fillNewStates, type Listing, listAll, RELEASE_0_3 } from '../jobs/contents.ts';
 
 const format = Number(process.argv[2]);
 assert([7, 8, 9].includes(format), 'usage: record-jobs.ts 7|8|9');
-const checkout = format === 7 ? checkOut(RELEASE_0_3) : root;
+const checkout = checkOut([RELEASE_0_3, '04bb2fbc', '11836457'][format - 7] as string);
 const bin = join(checkout, 'bin/callboard.js');
 const folder = mkdtempSync(join(tmpdir(), 'callboard-'));
 const node = await TestNode.start({ bin, shards: 1, data: join(folder, 'data') });
