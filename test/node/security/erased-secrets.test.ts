@@ -17,13 +17,10 @@ import {
   SECRET,
 } from '../../support/security/erased-secrets.ts';
 
-test('options stay plain while a node runs an earlier release, and open only for their own plugin', async (t) => {
-  const response = { type: 'formatRequired', isRaised: false };
-  const plugins = new PluginOptions(new Broker(id(1), async () => response), new Keyring([OLD]));
+test('sealed options open only for their own plugin', (t) => {
+  const plugins = new PluginOptions(new Broker(id(1), () => Promise.reject()), new Keyring([OLD]));
   const options = { password: SECRET };
-  t.deepEqual(await plugins.seal('a', options), { options, sealedOptions: undefined });
-  response.isRaised = true;
-  const sealed = await plugins.seal('a', options);
+  const sealed = plugins.seal('a', options);
   t.deepEqual([sealed.options, plugins.open('a', sealed)], [{}, options]);
   t.throws(() => plugins.open('b', sealed), { message: /altered/ });
 });
@@ -40,7 +37,6 @@ test.serial('a standalone node erases earlier secrets when it gets a key, and wh
   t.not(filesWith(data).length, 0);
   await restartWith(OLD);
   await erased(data);
-  t.not(filesWith(data, '7/sealed-options').length, 0);
   await restartWith(NEW, OLD);
   await erased(data, new Keyring([OLD]).keyIds[0]);
   await node.admin.changePlugin('password', 'reload');
