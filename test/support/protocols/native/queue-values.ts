@@ -75,7 +75,7 @@ const CALLS = {
     { name, create: fc.constant('native'), settings, topics: some(count), from: fc.constant('end') },
     { definition },
   ],
-  queueDefinitions: [{ name }, { definitions: some(definition) }],
+  queueDefinitions: [{ name }, { definitions: some(definition), now: count }],
   dropQueue: [{ name }, {}],
   receive: [
     { name, owner: name, places: some(record(place)), messagesMax: small, bytesMax: small, waitMs: small },
