@@ -40,15 +40,16 @@ export function plain<C extends NativeCallName, T extends { readonly call: C }>(
   };
 }
 
-/** Converts a message after it is read. */
-export function converted<T>(direction: Direction<T>, fromWire: (value: T) => T): Direction<T> {
-  return {
-    write: (value) => direction.write(value),
-    read(fields, raw, context) {
-      const value = direction.read(fields, raw, context);
-      return value === undefined ? undefined : fromWire(value);
-    },
+/** Converts a call's reply after it is read. */
+export function withConvertedReply<C extends NativeCallName>(
+  call: Call<C>,
+  fromWire: (reply: ReplyOf<C>) => ReplyOf<C>,
+): Call<C> {
+  const read: Call<C>['reply']['read'] = (fields, raw, context) => {
+    const value = call.reply.read(fields, raw, context);
+    return value && fromWire(value);
   };
+  return { ...call, reply: { ...call.reply, read } };
 }
 
 /** Splits a frame's raw bytes among the parts, according to each part's `length`. */
@@ -68,16 +69,16 @@ export function splitRaw<P extends { readonly length: number }, Q>(
   return at === raw.length ? out : context.refuse(`${raw.length - at} raw bytes belong to no part`);
 }
 
-/** Defines a call whose request and reply are plain maps. */
-export function define<C extends NativeCallName>(
+/** Defines a call whose request and reply are plain maps. `Internal` names the request's fields that a client cannot send. */
+export function define<C extends NativeCallName, Internal extends keyof RequestOf<C> = never>(
   call: C,
   kind: number,
-  request: ShapesOf<Omit<RequestOf<C>, 'call'>>,
+  request: NoInfer<ShapesOf<Omit<RequestOf<C>, 'call' | Internal>>>,
   reply: ShapesOf<Omit<ReplyOf<C>, 'call'>>,
 ): Call<C> {
   return {
     kind,
-    request: plain<C, RequestOf<C>>(call, struct(request)),
+    request: plain<C, RequestOf<C>>(call, struct(request as never)),
     reply: plain<C, ReplyOf<C>>(call, struct(reply)),
   };
 }

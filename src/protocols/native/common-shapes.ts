@@ -44,6 +44,19 @@ export const partitionFault = struct<TopicIdPartition & { readonly fault: Fault 
 /** A list with one entry per requested partition. */
 export const parts = <T>(part: Shape<T>): Shape<readonly T[]> => list(part, PARTITIONS_PER_REQUEST_MAX);
 
+/** A list that is as long as the frame allows. */
+export const many = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, Number.MAX_SAFE_INTEGER);
+
+export function pair<T>(item: Shape<T>): Shape<readonly [T, T]> {
+  const both = list(item, 2);
+  return {
+    read(value, context) {
+      const items = both.read(value, context);
+      return items && (items.length === 2 ? (items as [T, T]) : context.refuse('expected two numbers'));
+    },
+  };
+}
+
 /** An offset, or -1 for none. */
 export const offsetOrNone = integer(-1, Number.MAX_SAFE_INTEGER);
 
@@ -131,11 +144,7 @@ export const topic: Shape<Topic> = struct<
   ),
   version: natural(),
 });
-/** The response to createTopic, alterTopic and deleteTopic. */
-export const topicResponse = struct<{ readonly topic: Topic }>({ topic });
 export const topicName = name('topic');
 export const groupName = name('group');
 /** An existing group. One that Kafka's clients have created may have any printable name. */
 export const anyGroupName = text(1, CLIENT_ID_CHARS_MAX, 'INVALID_NAME');
-/** `{}`, for calls without fields. */
-export const nothing = struct<Record<never, never>>({});

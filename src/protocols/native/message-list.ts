@@ -9,7 +9,8 @@ import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
 import { mayKeep } from '../../model/payload.ts';
 import type { Delivery } from '../../model/queue.ts';
 import { Records } from '../../model/record.ts';
-import { integer, list, type ValidationContext } from './shape.ts';
+import type { Direction } from './call.ts';
+import { integer, list, type Shape, type ShapesOf, struct, type ValidationContext } from './shape.ts';
 
 export function packContents(messages: readonly MessageContent[]): Uint8Array {
   if (messages.length === 0) return new Uint8Array(0);
@@ -45,23 +46,34 @@ export function unpackContents(
     : context.refuse(`the raw bytes must hold ${count} records`);
 }
 
-export const withoutContent = <T extends MessageContent>({
-  key: _key,
-  value: _value,
-  headers: _headers,
-  ...fields
-}: T) => fields;
+const withoutContent = <T extends MessageContent>({ key: _key, value: _value, headers: _headers, ...fields }: T) =>
+  fields;
 
-/** Joins the other fields of each message with its record in `raw`. */
-export function withContents<T>(
-  fields: readonly T[],
-  raw: Uint8Array,
-  context: ValidationContext,
-): (T & MessageContent)[] | undefined {
-  return unpackContents(raw, fields.length, context)?.map((content, index) => ({
-    ...(fields[index] as T),
-    ...content,
-  }));
+/** A frame with a list of messages in the field `key`. `messages` validates all but their contents, which are the raw bytes. */
+export function withMessages<
+  Key extends string,
+  T extends { readonly call: string } & Readonly<Record<Key, readonly MessageContent[]>>,
+>(
+  call: T['call'],
+  key: Key,
+  messages: NoInfer<Shape<readonly Omit<T[Key][number], keyof MessageContent>[]>>,
+  others: NoInfer<ShapesOf<Omit<T, 'call' | Key>>>,
+): Direction<T> {
+  const shape = struct<Record<string, readonly object[]>>({ ...others, [key]: messages } as never);
+  return {
+    write: ({ call: _, [key]: listed, ...rest }) => ({
+      fields: { ...rest, [key]: listed.map(withoutContent) },
+      raw: [packContents(listed)],
+    }),
+    read(fields, raw, context) {
+      const value = shape.read(fields, context);
+      const listed = value?.[key];
+      const joined =
+        listed &&
+        unpackContents(raw, listed.length, context)?.map((content, index) => ({ ...listed[index], ...content }));
+      return joined && ({ call, ...value, [key]: joined } as unknown as T);
+    },
+  };
 }
 
 const ROW_LENGTH = 7;

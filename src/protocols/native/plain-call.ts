@@ -1,6 +1,6 @@
 /** Shorthands for native calls whose messages are just their fields. */
 import type { NativeCallName, ReplyOf, RequestOf } from '../../requests/request.ts';
-import { type Call, type Direction, plain } from './call.ts';
+import { type Call, type Direction, define, plain } from './call.ts';
 import { type ShapesOf, struct } from './shape.ts';
 
 /** An optional field may be left out, which keeps it off the wire. */
@@ -13,15 +13,12 @@ export function plainFields<T extends { readonly call: NativeCallName }>(
   return plain<NativeCallName, T>(call, struct(fields as never));
 }
 
+/** Like {@link define}, but it does not demand the optional fields. */
 export function plainCall<C extends NativeCallName>(
   call: C,
   kind: number,
   request: NoInfer<FieldsOf<RequestOf<C>>>,
   reply: NoInfer<FieldsOf<ReplyOf<C>>>,
 ): Call<C> {
-  return {
-    kind,
-    request: plainFields<RequestOf<C>>(call as never, request),
-    reply: plainFields<ReplyOf<C>>(call as never, reply),
-  };
+  return define(call, kind, request as never, reply as never);
 }

@@ -11,13 +11,13 @@ import {
 import { DELEGATION_TYPES, type DelegationReport } from '../../../model/delegations.ts';
 import type { AuditEntry, UserDescription } from '../../../requests/access.ts';
 import { define } from '../call.ts';
-import { anyString, flag, integer, list, name, natural, oneOf, optional, type Shape, struct, text } from '../shape.ts';
+import { many } from '../common-shapes.ts';
+import { anyString, flag, integer, list, name, natural, oneOf, optional, struct, text } from '../shape.ts';
 
 const RULES_PER_REQUEST_MAX = 1_000;
 const AUDIT_ENTRIES_MAX = 1_000;
 
 const label = text(1, 255);
-const many = <T>(item: Shape<T>) => list(item, Number.MAX_SAFE_INTEGER);
 const mode = oneOf(...TOPIC_MODES);
 const rule = struct<AclRule>({
   effect: oneOf('allow', 'deny'),

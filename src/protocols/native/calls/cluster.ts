@@ -1,5 +1,5 @@
 /** describeCluster, changeCluster, clusterTree and routes. */
-import type { NodeId, PartitionId, TopicId } from '../../../model/ids.ts';
+import type { NodeId, PartitionId } from '../../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../../model/limits.ts';
 import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
 import type { ReplicaReport } from '../../../model/metadata/replicas.ts';
@@ -7,7 +7,6 @@ import { type MoveThrottle, NO_THROTTLE } from '../../../model/metadata/throttle
 import type {
   ActorStatus,
   ClusterChange,
-  ClusterStatus,
   MoveStatus,
   NodeRoute,
   NodeStatus,
@@ -17,8 +16,8 @@ import type {
   RoutesReply,
   ShardTree,
 } from '../../../requests/cluster.ts';
-import { type Call, plain } from '../call.ts';
-import { nothing, parts } from '../common-shapes.ts';
+import { define } from '../call.ts';
+import { many, parts } from '../common-shapes.ts';
 import {
   amount,
   anyString,
@@ -33,7 +32,6 @@ import {
   struct,
 } from '../shape.ts';
 
-const many = <T>(item: Shape<T>) => list(item, Number.MAX_SAFE_INTEGER);
 const count = natural();
 const node = natural<NodeId>();
 const nodes = many(node);
@@ -115,25 +113,23 @@ const quorum = struct<QuorumReport>({
   unbalanced: optional(flag),
 });
 
-const describeCluster: Call<'describeCluster'> = {
-  kind: 30,
-  request: plain('describeCluster', nothing),
-  reply: plain(
-    'describeCluster',
-    struct<ClusterStatus>({
-      cluster: anyString,
-      node,
-      outage: optional(anyString),
-      nodes: many(nodeStatus),
-      groups: many(groupStatus),
-      moves,
-      throttles: optional(many(struct<Omit<MoveThrottle, 'folders'>>(throttle))),
-      quorum: optional(quorum),
-      staleMs: optional(count),
-      emptyNodes: optional(nodes),
-    }),
-  ),
-};
+const describeCluster = define(
+  'describeCluster',
+  30,
+  {},
+  {
+    cluster: anyString,
+    node,
+    outage: optional(anyString),
+    nodes: many(nodeStatus),
+    groups: many(groupStatus),
+    moves,
+    throttles: optional(many(struct<Omit<MoveThrottle, 'folders'>>(throttle))),
+    quorum: optional(quorum),
+    staleMs: optional(count),
+    emptyNodes: optional(nodes),
+  },
+);
 
 type Change<Kind> = Extract<ClusterChange, { readonly kind: Kind }>;
 const changes: { readonly [Kind in ClusterChange['kind']]: Shape<Change<Kind>> } = {
@@ -154,14 +150,7 @@ const change: Shape<ClusterChange> = {
   },
 };
 
-const changeCluster: Call<'changeCluster'> = {
-  kind: 31,
-  request: plain(
-    'changeCluster',
-    struct<{ change: ClusterChange; validateOnly?: boolean }>({ change, validateOnly: optional(flag) }),
-  ),
-  reply: plain('changeCluster', struct<{ moves: readonly MoveStatus[] }>({ moves })),
-};
+const changeCluster = define('changeCluster', 31, { change, validateOnly: optional(flag) }, { moves });
 
 const actor = struct<ActorStatus>({
   name: anyString,
@@ -180,33 +169,27 @@ const shardTree = struct<ShardTree>({
 });
 const nodeTree = struct<NodeTree>({ node, name: anyString, shards: many(shardTree) });
 
-const clusterTree: Call<'clusterTree'> = {
-  kind: 32,
-  request: plain('clusterTree', nothing),
-  reply: plain('clusterTree', struct<{ nodes: readonly NodeTree[] }>({ nodes: many(nodeTree) })),
-};
+const clusterTree = define('clusterTree', 32, {}, { nodes: many(nodeTree) });
 
-const routes: Call<'routes'> = {
-  kind: 33,
-  request: plain('routes', struct<{ topics: readonly TopicId[] }>({ topics: list(natural(), NAMES_PER_REQUEST_MAX) })),
-  reply: plain(
-    'routes',
-    struct<Omit<RoutesReply, 'call'>>({
-      cluster: anyString,
-      version: count,
-      nodes: nodeRoutes,
-      isolated: flag,
-      admin: optional(struct({ port: natural(), tls: flag })),
-      topics: many(
-        struct<RoutesReply['topics'][number]>({
-          topic: natural(),
-          leaders: many(nodeOrNone),
-          groups: optional(many(count)),
-        }),
-      ),
-      groups: optional(many(struct({ group: count, inSync: nodes }))),
-    }),
-  ),
-};
+const routes = define(
+  'routes',
+  33,
+  { topics: list(natural(), NAMES_PER_REQUEST_MAX) },
+  {
+    cluster: anyString,
+    version: count,
+    nodes: nodeRoutes,
+    isolated: flag,
+    admin: optional(struct({ port: natural(), tls: flag })),
+    topics: many(
+      struct<RoutesReply['topics'][number]>({
+        topic: natural(),
+        leaders: many(nodeOrNone),
+        groups: optional(many(count)),
+      }),
+    ),
+    groups: optional(many(struct({ group: count, inSync: nodes }))),
+  },
+);
 
 export const clusterCalls = { describeCluster, changeCluster, clusterTree, routes };

@@ -15,8 +15,8 @@ import {
   type SetAsideSelection,
 } from '../../../model/connectors.ts';
 import { withStalledState } from '../../../model/stalls.ts';
-import type { ConnectorsReply, ConnectorsRequest } from '../../../requests/connectors.ts';
-import { type Call, converted, plain } from '../call.ts';
+import type { ConnectorsReply } from '../../../requests/connectors.ts';
+import { define, withConvertedReply } from '../call.ts';
 import {
   amount,
   anyString,
@@ -102,38 +102,32 @@ const withStalledStates = (reply: ConnectorsReply): ConnectorsReply => ({
   connectors: reply.connectors.map((one) => ({ ...withStalledState(one), nodes: one.nodes.map(withStalledState) })),
 });
 
-export const connectors: Call<'connectors'> = {
-  kind: 114,
-  request: plain<'connectors', ConnectorsRequest>(
-    'connectors',
-    struct<Omit<ConnectorsRequest, 'call'>>({
-      action: oneOf(...CONNECTOR_ACTIONS),
-      name: text(0, 255),
-      test: optional(
-        struct<ConnectorTest>({
-          samples: list(sample, SAMPLES_MAX),
-          where: optional(anyString),
-          map: optional(anyString),
-        }),
-      ),
-      setAside: optional(
-        struct<SetAsideSelection>({
-          topic: optional(name('topic')),
-          partition: optional(natural()),
-          dryRun: optional(flag),
-        }),
-      ),
-    }),
-  ),
-  reply: converted(
-    plain<'connectors', ConnectorsReply>(
-      'connectors',
-      struct<Omit<ConnectorsReply, 'call'>>({
-        connectors: list(status, ITEMS_MAX),
-        results: optional(list(result, SAMPLES_MAX)),
-        setAside: optional(list(setAsideResult, ITEMS_MAX)),
+const connectorsCall = define(
+  'connectors',
+  114,
+  {
+    action: oneOf(...CONNECTOR_ACTIONS),
+    name: text(0, 255),
+    test: optional(
+      struct<ConnectorTest>({
+        samples: list(sample, SAMPLES_MAX),
+        where: optional(anyString),
+        map: optional(anyString),
       }),
     ),
-    withStalledStates,
-  ),
-};
+    setAside: optional(
+      struct<SetAsideSelection>({
+        topic: optional(name('topic')),
+        partition: optional(natural()),
+        dryRun: optional(flag),
+      }),
+    ),
+  },
+  {
+    connectors: list(status, ITEMS_MAX),
+    results: optional(list(result, SAMPLES_MAX)),
+    setAside: optional(list(setAsideResult, ITEMS_MAX)),
+  },
+);
+
+export const connectors = withConvertedReply(connectorsCall, withStalledStates);

@@ -1,7 +1,7 @@
 /** describeGroup: returns members, their current and target assignments, committed offsets and lag. */
 import { COMPONENT_KINDS } from '../../../model/components.ts';
-import type { DescribeGroupReply, DescribeGroupRequest, Lag } from '../../../requests/request.ts';
-import { type Call, plain } from '../call.ts';
+import type { DescribeGroupReply, Lag } from '../../../requests/request.ts';
+import { define } from '../call.ts';
 import { anyGroupName, groupPartitions, offsetOrNone, partitionFields } from '../common-shapes.ts';
 import { amount, anyString, flag, integer, list, natural, oneOf, optional, struct, textOrMap } from '../shape.ts';
 import { groupState } from './groups.ts';
@@ -32,20 +32,18 @@ const partition = struct<DescribeGroupReply['partitions'][number]>({
   lag,
 });
 
-export const describeGroup: Call<'describeGroup'> = {
-  kind: 15,
-  request: plain<'describeGroup', DescribeGroupRequest>('describeGroup', struct({ group: anyGroupName })),
-  reply: plain<'describeGroup', DescribeGroupReply>(
-    'describeGroup',
-    struct<Omit<DescribeGroupReply, 'call'>>({
-      group: anyString,
-      state: groupState,
-      epoch: natural(),
-      assignor: anyString,
-      owner: optional(struct({ kind: oneOf(...COMPONENT_KINDS), name: anyString })),
-      isOwnerRemoved: optional(flag),
-      members: list(member, Number.MAX_SAFE_INTEGER),
-      partitions: list(partition, Number.MAX_SAFE_INTEGER),
-    }),
-  ),
-};
+export const describeGroup = define<'describeGroup', 'popped'>(
+  'describeGroup',
+  15,
+  { group: anyGroupName },
+  {
+    group: anyString,
+    state: groupState,
+    epoch: natural(),
+    assignor: anyString,
+    owner: optional(struct({ kind: oneOf(...COMPONENT_KINDS), name: anyString })),
+    isOwnerRemoved: optional(flag),
+    members: list(member, Number.MAX_SAFE_INTEGER),
+    partitions: list(partition, Number.MAX_SAFE_INTEGER),
+  },
+);

@@ -7,8 +7,8 @@ import { CLIENT_ID_CHARS_MAX, FETCH_BYTES_MAX, RESPONSE_BYTES_MAX, WAIT_MS_MAX }
 import type { AbortedRecords, FetchReply, FetchRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Call, plain, splitRaw } from '../call.ts';
-import { partitionFields, parts, places } from '../common-shapes.ts';
-import { anyString, faultShape, flag, integer, list, natural, optional, type Shape, struct, text } from '../shape.ts';
+import { pair, partitionFields, parts, places } from '../common-shapes.ts';
+import { anyString, faultShape, flag, integer, natural, optional, struct, text } from '../shape.ts';
 
 const SESSION_MAX = 2 ** 31 - 1;
 const bytesMax = integer(1, FETCH_BYTES_MAX);
@@ -34,15 +34,6 @@ type Part = TopicIdPartition & {
   readonly aborted?: readonly AbortedRecords[];
   readonly length: number;
 };
-const pair = list(natural(), 2);
-const aborted: Shape<AbortedRecords> = {
-  read(value, context) {
-    const numbers = pair.read(value, context);
-    if (numbers === undefined) return undefined;
-    const [producer, first] = numbers;
-    return producer === undefined || first === undefined ? context.refuse('expected two numbers') : [producer, first];
-  },
-};
 const replyFields = struct<{ readonly session: number; readonly parts: readonly Part[] }>({
   session: integer(0, SESSION_MAX),
   parts: parts(
@@ -51,7 +42,7 @@ const replyFields = struct<{ readonly session: number; readonly parts: readonly 
       fault: optional(faultShape),
       begin: natural(),
       end: natural(),
-      aborted: optional(parts(aborted)),
+      aborted: optional(parts(pair(natural()))),
       length: integer(0, RESPONSE_BYTES_MAX),
     }),
   ),

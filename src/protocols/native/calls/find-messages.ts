@@ -3,9 +3,10 @@
 import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../../model/filter/query.ts';
 import type { Offset } from '../../../model/ids.ts';
 import type { MessageContent, PublishedMessage } from '../../../model/message.ts';
+import type { FindMessagesReply } from '../../../requests/lookup.ts';
 import type { Call } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
-import { packContents, withContents, withoutContent } from '../message-list.ts';
+import { withMessages } from '../message-list.ts';
 import { plainFields } from '../plain-call.ts';
 import { flag, integer, list, natural, optional, struct, text } from '../shape.ts';
 
@@ -13,17 +14,7 @@ type Fields = Omit<PublishedMessage, keyof MessageContent>;
 
 const term = optional(text(0, QUERY_CHARS_MAX));
 const timestamp = integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
-const replyFields = struct<{
-  messages: readonly Fields[];
-  next?: Offset;
-  answered?: number;
-  markers?: readonly number[];
-}>({
-  messages: list(struct<Fields>({ ...partitionFields, offset: natural(), timestamp }), FOUND_PER_REQUEST_MAX),
-  next: optional(natural()),
-  markers: optional(list(natural(), FOUND_PER_REQUEST_MAX)),
-  answered: optional(natural()),
-});
+const found = list(struct<Fields>({ ...partitionFields, offset: natural(), timestamp }), FOUND_PER_REQUEST_MAX);
 
 export const findMessages: Call<'findMessages'> = {
   kind: 113,
@@ -39,15 +30,9 @@ export const findMessages: Call<'findMessages'> = {
     firstIn: optional(list(list(natural(), 2), FOUND_PER_REQUEST_MAX)),
     markers: optional(flag),
   }),
-  reply: {
-    write: ({ call: _, messages, ...rest }) => ({
-      fields: { ...rest, messages: messages.map(withoutContent) },
-      raw: [packContents(messages)],
-    }),
-    read(fields, raw, context) {
-      const value = replyFields.read(fields, context);
-      const messages = value && withContents(value.messages, raw, context);
-      return messages && { ...value, call: 'findMessages', messages };
-    },
-  },
+  reply: withMessages<'messages', Omit<FindMessagesReply, 'hits'>>('findMessages', 'messages', found, {
+    next: optional(natural<Offset>()),
+    markers: optional(list(natural(), FOUND_PER_REQUEST_MAX)),
+    answered: optional(natural()),
+  }),
 };

@@ -1,7 +1,6 @@
 /** groups: lists all groups. */
-import type { GroupState, GroupSummary, GroupsReply, GroupsRequest } from '../../../requests/request.ts';
-import { type Call, plain } from '../call.ts';
-import { nothing } from '../common-shapes.ts';
+import type { GroupState, GroupSummary } from '../../../requests/request.ts';
+import { plainCall } from '../plain-call.ts';
 import { anyString, list, natural, oneOf, type Shape, struct } from '../shape.ts';
 
 export const groupState: Shape<GroupState> = oneOf(
@@ -13,22 +12,20 @@ export const groupState: Shape<GroupState> = oneOf(
   'stable',
 );
 
-export const groups: Call<'groups'> = {
-  kind: 14,
-  request: plain<'groups', GroupsRequest>('groups', nothing),
-  reply: plain<'groups', GroupsReply>(
-    'groups',
-    struct({
-      groups: list(
-        struct<GroupSummary>({
-          group: anyString,
-          state: groupState,
-          members: natural(),
-          kind: oneOf('consumer', 'classic'),
-          protocolType: anyString,
-        }),
-        Number.MAX_SAFE_INTEGER,
-      ),
-    }),
-  ),
-};
+export const groups = plainCall(
+  'groups',
+  14,
+  {},
+  {
+    groups: list(
+      struct<GroupSummary>({
+        group: anyString,
+        state: groupState,
+        members: natural(),
+        kind: oneOf('consumer', 'classic'),
+        protocolType: anyString,
+      }),
+      Number.MAX_SAFE_INTEGER,
+    ),
+  },
+);

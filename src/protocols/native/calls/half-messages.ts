@@ -5,7 +5,7 @@ import { SCHEDULED_PER_REQUEST_MAX } from '../../../model/schedule.ts';
 import type { CheckBack } from '../../../requests/half-messages.ts';
 import type { Call } from '../call.ts';
 import { groupName, partitionFields } from '../common-shapes.ts';
-import { packContents, withContents, withoutContent } from '../message-list.ts';
+import { withMessages } from '../message-list.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
 import { flag, list, natural, optional, struct, text } from '../shape.ts';
 import { withBatch } from './scheduling.ts';
@@ -13,9 +13,7 @@ import { withBatch } from './scheduling.ts';
 type CheckFields = Omit<CheckBack, keyof MessageContent>;
 
 const messageId = { ...partitionFields, id: natural() };
-const claimed = struct<{ checks: readonly CheckFields[] }>({
-  checks: list(struct<CheckFields>({ ...messageId, attempt: natural() }), SCHEDULED_PER_REQUEST_MAX),
-});
+const checks = list(struct<CheckFields>({ ...messageId, attempt: natural() }), SCHEDULED_PER_REQUEST_MAX);
 
 const prepareMessage: Call<'prepareMessage'> = {
   kind: 110,
@@ -31,14 +29,7 @@ const prepareMessage: Call<'prepareMessage'> = {
 const claimChecks: Call<'claimChecks'> = {
   kind: 112,
   request: plainFields('claimChecks', { group: groupName }),
-  reply: {
-    write: ({ checks }) => ({ fields: { checks: checks.map(withoutContent) }, raw: [packContents(checks)] }),
-    read(fields, raw, context) {
-      const value = claimed.read(fields, context);
-      const checks = value && withContents(value.checks, raw, context);
-      return checks && { call: 'claimChecks', checks };
-    },
-  },
+  reply: withMessages('claimChecks', 'checks', checks, {}),
 };
 
 export const halfMessageCalls = {

@@ -8,23 +8,11 @@ import {
   type SessionReport,
 } from '../../../model/mqtt/reports.ts';
 import { define } from '../call.ts';
-import {
-  amount,
-  anyString,
-  flag,
-  integer,
-  list,
-  natural,
-  nullable,
-  oneOf,
-  optional,
-  type Shape,
-  struct,
-} from '../shape.ts';
+import { many } from '../common-shapes.ts';
+import { amount, anyString, flag, integer, natural, nullable, oneOf, optional, type Shape, struct } from '../shape.ts';
 
 const NAME_CHARS_MAX = 65_535;
 
-const many = <T>(item: Shape<T>) => list(item, Number.MAX_SAFE_INTEGER);
 /** Earlier releases admitted control characters, and such a name must still be deletable. */
 const name: Shape<string> = {
   read: (value, context) =>

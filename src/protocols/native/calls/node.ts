@@ -1,8 +1,7 @@
 /** node: returns the node's identity, shards and storage status. */
 import type { ListenerStatus } from '../../../model/listeners.ts';
-import type { NodeReply, NodeRequest } from '../../../requests/request.ts';
-import { type Call, plain } from '../call.ts';
-import { nothing } from '../common-shapes.ts';
+import type { NodeReply } from '../../../requests/request.ts';
+import { define } from '../call.ts';
 import { anyString, flag, integer, list, natural, oneOf, optional, struct } from '../shape.ts';
 
 const shard = struct<NodeReply['shards'][number]>({
@@ -27,25 +26,23 @@ const listener = struct<ListenerStatus>({
   error: optional(anyString),
 });
 
-export const node: Call<'node'> = {
-  kind: 18,
-  request: plain<'node', NodeRequest>('node', nothing),
-  reply: plain<'node', NodeReply>(
-    'node',
-    struct<Omit<NodeReply, 'call'>>({
-      version: anyString,
-      node: natural(),
-      cluster: anyString,
-      startedAt: natural(),
-      shards: list(shard, 4_096),
-      topics: natural(),
-      partitions: natural(),
-      storage,
-      listeners: optional(list(listener, 256)),
-      outage: optional(anyString),
-      impaired: optional(anyString),
-      clockSkewMs: optional(integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)),
-      certificates: optional(list(struct({ setting: anyString, expiresAt: natural() }), 256)),
-    }),
-  ),
-};
+export const node = define(
+  'node',
+  18,
+  {},
+  {
+    version: anyString,
+    node: natural(),
+    cluster: anyString,
+    startedAt: natural(),
+    shards: list(shard, 4_096),
+    topics: natural(),
+    partitions: natural(),
+    storage,
+    listeners: optional(list(listener, 256)),
+    outage: optional(anyString),
+    impaired: optional(anyString),
+    clockSkewMs: optional(integer(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)),
+    certificates: optional(list(struct({ setting: anyString, expiresAt: natural() }), 256)),
+  },
+);

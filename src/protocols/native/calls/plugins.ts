@@ -7,8 +7,8 @@ import {
   type PluginStatus,
   withPluginState,
 } from '../../../model/plugins.ts';
-import { ACTOR_ACTIONS, type PluginsReply, type PluginsRequest } from '../../../requests/plugins.ts';
-import { type Call, converted, define, plain } from '../call.ts';
+import { ACTOR_ACTIONS } from '../../../requests/plugins.ts';
+import { define, withConvertedReply } from '../call.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shape.ts';
 
 const ITEMS_MAX = 10_000;
@@ -33,24 +33,24 @@ const status = struct<PluginStatus>({
   waiting: optional(anyString),
 });
 
-export const plugins: Call<'plugins'> = {
-  kind: 80,
-  request: plain<'plugins', PluginsRequest>(
-    'plugins',
-    struct<Omit<PluginsRequest, 'call'>>({
-      action: oneOf(...PLUGIN_ACTIONS),
-      name: text(0, 64),
-      file: optional(text(1, 4_096)),
-      options: optional(text(2, OPTIONS_CHARS_MAX)),
-      validateOnly: optional(flag),
-    }),
-  ),
-  reply: converted(
-    plain<'plugins', PluginsReply>('plugins', struct({ plugins: list(status, ITEMS_MAX) })),
-    // A node of 0.6.0 sends `stalled` and `waiting` as `running`.
-    (reply) => ({ ...reply, plugins: reply.plugins.map(withPluginState) }),
-  ),
-};
+const pluginsCall = define(
+  'plugins',
+  80,
+  {
+    action: oneOf(...PLUGIN_ACTIONS),
+    name: text(0, 64),
+    file: optional(text(1, 4_096)),
+    options: optional(text(2, OPTIONS_CHARS_MAX)),
+    validateOnly: optional(flag),
+  },
+  { plugins: list(status, ITEMS_MAX) },
+);
+
+/** A node of 0.6.0 sends `stalled` and `waiting` as `running`. */
+export const plugins = withConvertedReply(pluginsCall, (reply) => ({
+  ...reply,
+  plugins: reply.plugins.map(withPluginState),
+}));
 
 export const checkActors = define(
   'checkActors',

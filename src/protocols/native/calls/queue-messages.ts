@@ -8,9 +8,9 @@ import { copyOf } from '../../../model/payload.ts';
 import type { RecordOrigin } from '../../../model/plugins.ts';
 import { type HeldMessage, MESSAGE_STATES, type MessageState, type QueueRef } from '../../../model/queue.ts';
 import type { JobPlace } from '../../../requests/queues.ts';
-import type { Call, Direction } from '../call.ts';
+import type { Call } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
-import { packContents, unpackContents, withContents, withoutContent } from '../message-list.ts';
+import { packContents, unpackContents, withMessages } from '../message-list.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
 import {
   anyString,
@@ -52,24 +52,6 @@ const held = struct<HeldFields>({
   run: optional(anyString),
 });
 
-function withHeld<T extends { readonly call: string; readonly messages: readonly HeldMessage[] }>(
-  call: T['call'],
-  others: NoInfer<ShapesOf<Omit<T, 'call' | 'messages'>>>,
-): Direction<T> {
-  const shape = struct<{ messages: readonly HeldFields[] }>({ ...others, messages: some(held) });
-  return {
-    write: ({ call: _, messages, ...rest }) => ({
-      fields: { ...rest, messages: messages.map(withoutContent) },
-      raw: [packContents(messages)],
-    }),
-    read(fields, raw, context) {
-      const value = shape.read(fields, context);
-      const messages = value && withContents(value.messages, raw, context);
-      return messages && ({ call, ...value, messages } as unknown as T);
-    },
-  };
-}
-
 const browseQueue: Call<'browseQueue'> = {
   kind: 55,
   request: plainFields('browseQueue', {
@@ -79,13 +61,13 @@ const browseQueue: Call<'browseQueue'> = {
     among: optional(some(natural())),
     messagesMax: integer(1, JOBS_PER_REQUEST_MAX),
   }),
-  reply: withHeld('browseQueue', { next: optional(natural()), count: optional(natural()) }),
+  reply: withMessages('browseQueue', 'messages', some(held), { next: optional(natural()), count: optional(natural()) }),
 };
 
 const findJobs: Call<'findJobs'> = {
   kind: 57,
   request: plainFields('findJobs', { queue, ids: some(jobId), withFinished: optional(flag) }),
-  reply: withHeld('findJobs', { runs: some(anyString), isFinished: optional(flag) }),
+  reply: withMessages('findJobs', 'messages', some(held), { runs: some(anyString), isFinished: optional(flag) }),
 };
 
 const adding = struct<{ queue: QueueRef; topic: TopicId; delaysMs: readonly number[] }>({
@@ -120,7 +102,7 @@ const awaitJobs: Call<'awaitJobs'> = {
     reports: flag,
     waitMs: integer(0, WAIT_MS_MAX),
   }),
-  reply: withHeld('awaitJobs', { gone: jobPlaces }),
+  reply: withMessages('awaitJobs', 'messages', some(held), { gone: jobPlaces }),
 };
 
 export const queueMessageCalls = {

@@ -26,6 +26,7 @@ import { type Call, splitRaw } from '../call.ts';
 import {
   clientId,
   groupName,
+  many,
   offsetAt,
   offsetOrNone,
   partitionFields,
@@ -65,7 +66,6 @@ import { undoId } from './undo.ts';
 type Rows = readonly (readonly number[])[];
 
 const batchOf = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, QUEUE_BATCH_MAX);
-const all = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, Number.MAX_SAFE_INTEGER);
 const orFault = <T>(shape: Shape<T>): Shape<T | { fault: Fault }> =>
   byField('fault', struct<{ fault: Fault }>({ fault: faultShape }), shape);
 
@@ -124,7 +124,7 @@ const report = struct<QueueReport>({
   consumers: count,
   workerCount: optional(count),
   workers: optional(
-    all(
+    many(
       struct<QueueWorker>({
         id: anyString,
         ...originFields,
@@ -134,7 +134,7 @@ const report = struct<QueueReport>({
   ),
   oldestTimestamp: optional(natural()),
   start: natural(),
-  bindings: all(natural<TopicId>()),
+  bindings: many(natural<TopicId>()),
   totals: struct<QueueTotals>({
     delivered: count,
     acked: count,
@@ -368,7 +368,7 @@ export const queueCalls = {
     41,
     { name: optional(queueName) },
     {
-      definitions: all(definition),
+      definitions: many(definition),
       now: natural(),
       jobQuestions: optional(flag),
       ownedJobs: optional(struct<{ delayMsMax: number }>({ delayMsMax: natural() })),
@@ -378,7 +378,7 @@ export const queueCalls = {
   receive,
   settle,
   releaseLeases: plainCall('releaseLeases', 45, { queue, owner: clientId }, {}),
-  listQueues: plainCall('listQueues', 46, { name: optional(queueName) }, { queues: all(report) }),
+  listQueues: plainCall('listQueues', 46, { name: optional(queueName) }, { queues: many(report) }),
   declareQueue: plainCall('declareQueue', 47, { queue: partitionQueue }, { report }),
   purgeQueue: plainCall('purgeQueue', 48, { queue, validateOnly: optional(flag), undo: optional(undoId) }, { count }),
   resetQueue: plainCall(

@@ -11,7 +11,7 @@ import {
 import type { RepeatReport } from '../../../requests/repeats.ts';
 import type { Call } from '../call.ts';
 import { partitionFields } from '../common-shapes.ts';
-import { packContents, withContents, withoutContent } from '../message-list.ts';
+import { withMessages } from '../message-list.ts';
 import { plainCall, plainFields } from '../plain-call.ts';
 import { anyString, flag, integer, list, natural, optional, struct, text } from '../shape.ts';
 import { withBatch } from './scheduling.ts';
@@ -28,11 +28,11 @@ const definition = {
   everyMs: optional(integer(REPEAT_EVERY_MS_MIN, REPEAT_MS_MAX)),
   catchUpMs: integer(0, REPEAT_MS_MAX),
 };
-const listed = struct<{ repeats: readonly ReportFields[] }>({
-  repeats: list(
-    struct<ReportFields>({ ...definition, nextAt: natural(), ticks: natural(), refusal: optional(anyString) }),
-    REPEATS_PER_PAGE_MAX,
-  ),
+const report = struct<ReportFields>({
+  ...definition,
+  nextAt: natural(),
+  ticks: natural(),
+  refusal: optional(anyString),
 });
 
 const repeat: Call<'repeat'> = {
@@ -44,14 +44,7 @@ const repeat: Call<'repeat'> = {
 const listRepeats: Call<'listRepeats'> = {
   kind: 67,
   request: plainFields('listRepeats', { topic, after: optional(name) }),
-  reply: {
-    write: ({ repeats }) => ({ fields: { repeats: repeats.map(withoutContent) }, raw: [packContents(repeats)] }),
-    read(fields, raw, context) {
-      const value = listed.read(fields, context);
-      const repeats = value && withContents(value.repeats, raw, context);
-      return repeats && { call: 'listRepeats', repeats };
-    },
-  },
+  reply: withMessages('listRepeats', 'repeats', list(report, REPEATS_PER_PAGE_MAX), {}),
 };
 
 export const repeatCalls = {

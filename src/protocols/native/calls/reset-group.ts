@@ -1,10 +1,9 @@
 /** resetGroup: committed offsets set by an admin, while the group has no members. */
 
-import type { Fault } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
-import type { ResetGroupReply, ResetGroupRequest } from '../../../requests/request.ts';
+import type { ResetGroupRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
-import { type Call, plain } from '../call.ts';
+import { define } from '../call.ts';
 import { anyGroupName, offsetAt, offsetOrNone, partitionFault, partitionFields, parts } from '../common-shapes.ts';
 import { byField, flag, natural, optional, struct } from '../shape.ts';
 import { undoId } from './undo.ts';
@@ -13,21 +12,14 @@ const to = byField('offset', struct<{ readonly offset: Offset }>({ offset: natur
 type Moved = TopicIdPartition & { readonly from: number; readonly to: Offset };
 const moved = struct<Moved>({ ...partitionFields, from: offsetOrNone, to: natural() });
 
-export const resetGroup: Call<'resetGroup'> = {
-  kind: 16,
-  request: plain<'resetGroup', ResetGroupRequest>(
-    'resetGroup',
-    struct<Omit<ResetGroupRequest, 'call' | 'creates'>>({
-      group: anyGroupName,
-      places: parts(struct<ResetGroupRequest['places'][number]>({ ...partitionFields, to })),
-      dryRun: flag,
-      undo: optional(undoId),
-    }),
-  ),
-  reply: plain<'resetGroup', ResetGroupReply>(
-    'resetGroup',
-    struct<{ readonly parts: readonly (Moved | (TopicIdPartition & { readonly fault: Fault }))[] }>({
-      parts: parts(byField('fault', partitionFault, moved)),
-    }),
-  ),
-};
+export const resetGroup = define<'resetGroup', 'creates'>(
+  'resetGroup',
+  16,
+  {
+    group: anyGroupName,
+    places: parts(struct<ResetGroupRequest['places'][number]>({ ...partitionFields, to })),
+    dryRun: flag,
+    undo: optional(undoId),
+  },
+  { parts: parts(byField('fault', partitionFault, moved)) },
+);
