@@ -19,7 +19,6 @@ import {
   snapshotOf,
 } from '../../model/keyed-actors.ts';
 import { payloadOf, strictJson } from '../../model/strict-json.ts';
-import type { CheckActorsRequest } from '../../requests/plugins.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -224,7 +223,7 @@ export class Actors<State = unknown> {
     checkOptions(this.#host.connection.reporter, 'actors.migrateAll()', options, MIGRATE_ALL_OPTIONS);
     const limits = pick(options, CALL_OPTIONS);
     const timing = this.#timing(options.stopAfterMs);
-    await checkActors(this.#host.connection, { name: this.name, action: 'migrate' }, limits);
+    await this.#host.connection.call({ call: 'checkActors', name: this.name, action: 'migrate' }, limits);
     const topic = await this.#stateTopic(limits);
     return topic.whileUnmoved(() =>
       migrateAll(topic, {
@@ -261,7 +260,7 @@ export class Actors<State = unknown> {
 
   async #change(key: string, change: ActorChange, options: CallOptions): Promise<ActorChanged> {
     checkKey(key);
-    await checkActors(this.#host.connection, { name: this.name, action: change.op, key }, options);
+    await this.#host.connection.call({ call: 'checkActors', name: this.name, action: change.op, key }, options);
     return this.#sendChange(key, change, options);
   }
 
@@ -325,13 +324,4 @@ export function changeOf({ state, version, ifState, alarm }: ActorUpdate): Actor
   if (at !== null && !(Number.isSafeInteger(at) && at > 0 && at <= DATE_MAX))
     throw invalid(`alarm.at must be a time in Unix ms, or null to clear the alarm; it is ${at}`);
   return { ...change, alarm: { name, at } };
-}
-
-/** @throws CallboardError if the caller lacks a right, or if the cluster or the plugin would not carry out the action. */
-export async function checkActors(
-  caller: Pick<ReconnectingConnection, 'call'>,
-  request: Omit<CheckActorsRequest, 'call'>,
-  options?: CallOptions,
-): Promise<void> {
-  await caller.call({ call: 'checkActors', ...request }, options);
 }

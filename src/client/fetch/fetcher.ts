@@ -244,7 +244,6 @@ export class Fetcher {
     // The stream was removed or repositioned while the fetch was in flight.
     if (stream === undefined || stream.moved || source.streams.get(partitionKey(part)) !== stream) return false;
     if (part.fault === undefined) {
-      stream.end = part.end;
       stream.add(part.bytes, part.aborted);
       return false;
     }

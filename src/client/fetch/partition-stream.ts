@@ -39,8 +39,6 @@ export class PartitionStream {
   #seeking = false;
   /** True from a reposition until the next fetch request. Responses that arrive in between are stale. */
   moved = true;
-  /** End offset visible to readers in the last fetch response, or -1 if unknown. */
-  end = -1;
   /** An error that stops the stream until it is repositioned. Thrown once, after the buffered records are delivered. */
   fault: CallboardError | null = null;
   #faultReported = false;
@@ -96,11 +94,6 @@ export class PartitionStream {
     this.#records = null;
     this.#next = null;
     this.bufferedBytes = 0;
-  }
-
-  /** True if a message or an unreported error is available. */
-  get ready(): boolean {
-    return this.peek() !== null || (this.fault !== null && !this.#faultReported);
   }
 
   /** The next message without taking it. */

@@ -9,7 +9,7 @@ import type { HeldMessage } from '../../model/queue.ts';
 import type { JobPlace } from '../../requests/queues.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { type Draft, heldEntry } from '../queue/entries.ts';
-import { describeJob, findEarlierJob, findJobs } from '../queue/job-lookup.ts';
+import { describeJob, FINAL_STATES, findEarlierJob, findJobs } from '../queue/job-lookup.ts';
 import { QueueView } from '../queue/queue-view.ts';
 import { ignore, onAbort } from '../wait.ts';
 import type { JobsHost } from './host.ts';
@@ -190,7 +190,7 @@ export class ResultWaiters {
         if (startedMs - waiter.missedAtMs <= STORING_MS_MAX) this.#lookUpLater(waiter);
         else this.#settle(waiter, undefined);
       } else if (draft === undefined && startedMs - waiter.sinceMs < (waiter.arrivalMs ?? 0)) this.#lookUpLater(waiter);
-      else if (draft === undefined || isFinished(draft)) this.#settle(waiter, draft);
+      else if (draft === undefined || FINAL_STATES.includes(draft.state)) this.#settle(waiter, draft);
       else {
         const { topic, partition, offset } = draft.message;
         const id = offset >= 0 ? topics.known(topic)?.id : undefined;
@@ -205,8 +205,6 @@ export class ResultWaiters {
     else waiter.reject(failureOf(this.#name, waiter.id, draft));
   }
 }
-
-const isFinished = ({ state }: Draft): boolean => state === 'completed' || state === 'cancelled' || state === 'failed';
 
 function failureOf(queue: string, id: string, draft: Draft | undefined): CallboardError {
   if (draft === undefined) return new CallboardError('UNKNOWN_JOB', `queue ${queue} has no job ${id}`);

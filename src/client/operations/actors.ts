@@ -4,7 +4,7 @@ import type { ActorChanged } from '../../model/actor-requests.ts';
 import type { Impact } from '../../model/impact.ts';
 import { messagesText } from '../../model/impact-text.ts';
 import type { ActorSnapshot } from '../../model/keyed-actors.ts';
-import { type ActorUpdate, changeOf, checkActors, checkKey } from '../actors/actors.ts';
+import { type ActorUpdate, changeOf, checkKey } from '../actors/actors.ts';
 import type { ActorMigration } from '../actors/migration.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
@@ -33,7 +33,7 @@ async function change(
 ): Promise<ActorChanged & { previous?: ActorSnapshot; notes: string[] }> {
   const actors = client.actors(plugin);
   checkKey(key);
-  if (run.dryRun) await checkActors(client, { name: plugin, action, key, validateOnly: true }, run.limits);
+  if (run.dryRun) await client.call({ call: 'checkActors', name: plugin, action, key, validateOnly: true }, run.limits);
   const read = await tryRead(run, (limits) => actors.state(key, limits));
   const previous = read instanceof CallboardError ? undefined : read;
   const notes = read instanceof CallboardError ? [`The actor's state could not be read: ${read.message}.`] : [];
@@ -86,7 +86,7 @@ export async function migrateAllActors(
   const actors = client.actors(plugin);
   const impact = noting(NO_WAY_BACK);
   if (!dryRun) return { ...(await actors.migrateAll({ ...limits, stopAfterMs })), impact };
-  await checkActors(client, { name: plugin, action: 'migrate', validateOnly: true }, limits);
+  await client.call({ call: 'checkActors', name: plugin, action: 'migrate', validateOnly: true }, limits);
   // A migration needs the right to read the state too.
   await actors.list({ ...limits, limit: 1, stopAfterMs: 1 });
   return { migrated: 0, failures: [], complete: true, impact };

@@ -338,7 +338,6 @@ function describe(
 function activityOf(
   parts: readonly QueueReport[],
 ): Pick<QueueDescription, 'workerCount' | 'workers' | 'oldestTimestamp'> {
-  if (parts.some(({ workerCount }) => workerCount === undefined)) return {};
   if (parts.some(({ workers }) => workers === undefined))
     return { workerCount: parts.reduce((most, { workerCount = 0 }) => Math.max(most, workerCount), 0) };
   const byId = new Map<string, QueueWorker>();

@@ -11,7 +11,7 @@ type Name = keyof QueueSettings;
 const show = (name: string, value: unknown): string =>
   name === 'backoff' ? showBackoff(value as Backoff) : showQuantity(name, value as number) || '""';
 
-const defaultsOf = (name: string, settings: Settings): QueueSettings => ({
+export const defaultsOf = (name: string, settings: Settings = {}): QueueSettings => ({
   ...QUEUE_DEFAULTS,
   ...nativeSettings(name, settings),
 });

@@ -53,11 +53,6 @@ export function compileFilter(expression: string): Result<Filter> {
   }
 }
 
-export function readsValue(expression: string | undefined): expression is string {
-  const compiled = expression?.includes('$') ? compileFilter(expression) : undefined;
-  return compiled?.ok === true && compiled.value.readsValue === true;
-}
-
 /** The 0.6.0 client ends a filter with fields in this. */
 const FIELDS_MARK = '\n;';
 

@@ -116,10 +116,6 @@ export class Growth {
     const to = behavior.partitions ?? from;
     if (to < from) api.log.warn(`partitions is ${to}, but the actors keep their ${from}, which cannot be lowered`);
     if (to <= from || to % from !== 0) return false;
-    const refuse = (reason: string): false => {
-      api.log.error(`the actors keep ${from} partitions instead of ${to} until the plugin is reloaded: ${reason}`);
-      return false;
-    };
     if (growth === undefined) {
       await commitGrowth(this.#tools, offsetStore, { from, to: from, step: 'done', end: 0 });
       return true;
@@ -132,7 +128,8 @@ export class Growth {
     } catch (error) {
       const { retryable, message } = faultOf(error);
       if (retryable) throw error;
-      return refuse(message);
+      api.log.error(`the actors keep ${from} partitions instead of ${to} until the plugin is reloaded: ${message}`);
+      return false;
     }
   }
 

@@ -53,7 +53,6 @@ export class SimulatedClient {
   #partBytes = 0;
   /** Bytes still needed to complete the frame. */
   #missing = 0;
-  connections = 0;
 
   constructor(options: ClientOptions) {
     this.#options = options;
@@ -63,10 +62,6 @@ export class SimulatedClient {
   /** Changes on every connect and disconnect. */
   get connection(): number {
     return this.#connection;
-  }
-
-  get waiting(): number {
-    return this.#waiting.size;
   }
 
   /** Calls `done` asynchronously. A timeout completes the call as lost and leaves the connection open. */
@@ -97,7 +92,6 @@ export class SimulatedClient {
   #connect(): void {
     this.#state = 'connecting';
     this.#connection += 1;
-    this.connections += 1;
     const connection = this.#connection;
     const current = (): boolean => connection === this.#connection;
     const handlers = {

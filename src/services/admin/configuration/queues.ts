@@ -1,17 +1,12 @@
 /** The `queues` section: native queues. Kafka's share groups belong to their consumers, like consumer groups. */
 
 import type { QueueDescription } from '../../../client/index.ts';
+import { defaultsOf } from '../../../client/queue/settings-change.ts';
 import { showBackoff } from '../../../model/backoff.ts';
 import { keepSettingIn } from '../../../model/kept-jobs.ts';
-import {
-  deadLetterTopicOf,
-  nativeSettings,
-  needsIndex,
-  retryTopicOf,
-  WHOLE_BACKLOG,
-} from '../../../model/named-queue.ts';
+import { deadLetterTopicOf, needsIndex, retryTopicOf, WHOLE_BACKLOG } from '../../../model/named-queue.ts';
 import { protectedQueue } from '../../../model/protection.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queue.ts';
+import type { QueueSettings } from '../../../model/queue.ts';
 import { queueLosses } from '../../../model/queue-losses.ts';
 import { readQueueSetting } from '../../../model/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../../model/queue-settings.ts';
@@ -22,11 +17,6 @@ import { type Cluster, compact, differences, type Section, sortedBy } from './pl
 import { written } from './topics.ts';
 
 type Settings = Partial<QueueSettings>;
-
-const defaultsOf = (name: string, settings: Settings = {}): QueueSettings => ({
-  ...QUEUE_DEFAULTS,
-  ...nativeSettings(name, settings),
-});
 
 const shown = (settings: Settings) =>
   written({ ...settings, ...(settings.backoff && { backoff: showBackoff(settings.backoff) }) });
