@@ -10,6 +10,7 @@ import { decodeScheduleRecord, Schedule } from '../core/delivery/schedule/schedu
 import { Groups } from '../core/group/groups.ts';
 import { partitionOf, topicOf } from '../core/group/partition-sets.ts';
 import { decodeGroupRecord } from '../core/group/record.ts';
+import { appendTo } from '../model/collections.ts';
 import type { Dependent } from '../model/dependents.ts';
 import { HeapBudget } from '../model/heap-account.ts';
 import {
@@ -208,11 +209,7 @@ export class Contents {
     for (const { log, count } of entriesOf(queue)) add(counts, this.#topicOf(log) ?? id(0), count);
     const consumer =
       extension === 'amqp' ? ({ kind: 'amqp queue', name } as const) : ({ kind: 'mqtt session', name: scope } as const);
-    for (const [topic, unconsumed] of counts) {
-      const all = this.mapped.get(topic) ?? [];
-      all.push({ ...consumer, unconsumed });
-      this.mapped.set(topic, all);
-    }
+    for (const [topic, unconsumed] of counts) appendTo(this.mapped, topic, { ...consumer, unconsumed });
   }
 
   #addSchedule(records: readonly unknown[]): void {

@@ -5,7 +5,7 @@
 
 import { type Fault, fault } from './faults.ts';
 import { resultsTopicOf } from './job.ts';
-import type { Documents, MetadataDocument } from './metadata/documents.ts';
+import { type Documents, parsedDocument } from './metadata/documents.ts';
 import { deadLetterTopicOf, ROCKETMQ_DEAD_LETTER_PREFIX, ROCKETMQ_RETRY_PREFIX, retryTopicOf } from './named-queue.ts';
 import { showBytes } from './units.ts';
 
@@ -118,13 +118,8 @@ export const takenByApp = (app: string): Fault => ({
   hint: 'Choose another name.',
 });
 
-const parsed = new WeakMap<MetadataDocument, unknown>();
-
-export function readAppDocument<T>(documents: Documents, key: string): T | undefined {
-  const document = documents.get(APP_DOCUMENTS, key);
-  if (document !== undefined && !parsed.has(document)) parsed.set(document, JSON.parse(document.json));
-  return document && (parsed.get(document) as T);
-}
+export const readAppDocument = <T>(documents: Documents, key: string): T | undefined =>
+  parsedDocument(documents.get(APP_DOCUMENTS, key));
 
 export const findApp = (documents: Documents, name: string): AppRecord | undefined =>
   readAppDocument(documents, appKey(name));

@@ -5,14 +5,8 @@
 
 import type { Principal } from './access.ts';
 import type { Timestamp } from './ids.ts';
-import type { Documents, MetadataDocument } from './metadata/documents.ts';
-import {
-  type Backoff,
-  QUEUE_DEFAULTS,
-  type QueueRef,
-  type QueueSettings,
-  wholeQueueSettingIn,
-} from './queue.ts';
+import { type Documents, parsedDocument } from './metadata/documents.ts';
+import { type Backoff, QUEUE_DEFAULTS, type QueueRef, type QueueSettings, wholeQueueSettingIn } from './queue.ts';
 import { PRIORITY_MAX } from './queue-settings.ts';
 
 export const QUEUE_DOCUMENTS = 'named-queues';
@@ -54,15 +48,13 @@ export interface QueueDefinition {
   readonly runAs?: Principal;
 }
 
-const parsed = new WeakMap<MetadataDocument, QueueDefinition>();
-
-export function definitionOf(documents: Documents, name: string): QueueDefinition {
-  const document = documents.get(QUEUE_DOCUMENTS, name);
-  if (document === undefined) return { name, kind: 'unused', settings: {}, share: {} };
-  const definition: QueueDefinition = parsed.get(document) ?? JSON.parse(document.json);
-  parsed.set(document, definition);
-  return definition;
-}
+export const definitionOf = (documents: Documents, name: string): QueueDefinition =>
+  parsedDocument<QueueDefinition>(documents.get(QUEUE_DOCUMENTS, name)) ?? {
+    name,
+    kind: 'unused',
+    settings: {},
+    share: {},
+  };
 
 /** An `unused` definition gets Kafka's default once a share consumer joins. */
 export function isolationOf({ kind, settings, share }: QueueDefinition): Isolation {

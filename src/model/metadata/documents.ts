@@ -53,6 +53,14 @@ export interface MetadataDocument {
   readonly user?: string;
 }
 
+const parsed = new WeakMap<MetadataDocument, unknown>();
+
+/** Parses each version of a document once, so all callers share the result. */
+export function parsedDocument<T>(document: MetadataDocument | undefined): T | undefined {
+  if (document !== undefined && !parsed.has(document)) parsed.set(document, JSON.parse(document.json));
+  return document && (parsed.get(document) as T);
+}
+
 export interface DocumentWrite {
   readonly key: string;
   /** Null deletes the document. */

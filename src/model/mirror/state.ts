@@ -3,7 +3,7 @@
 import { BACKUP_DOCUMENTS } from '../backup.ts';
 import { id, type PartitionId, type TopicId } from '../ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../limits.ts';
-import type { Documents, MetadataDocument } from '../metadata/documents.ts';
+import { type Documents, parsedDocument } from '../metadata/documents.ts';
 import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
 import { mirroredDocuments } from '../state-kinds.ts';
 import type { Topic } from '../topic.ts';
@@ -124,15 +124,8 @@ export interface Adoption {
   readonly later?: readonly Stage[];
 }
 
-const parsed = new WeakMap<MetadataDocument, unknown>();
-
-function parse<T>(document: MetadataDocument | undefined): T | undefined {
-  if (document !== undefined && !parsed.has(document)) parsed.set(document, JSON.parse(document.json));
-  return document && (parsed.get(document) as T);
-}
-
 export const adoptionOf = (documents: Documents): Adoption | undefined =>
-  parse(documents.get(MIRROR_DOCUMENTS, ADOPTION));
+  parsedDocument(documents.get(MIRROR_DOCUMENTS, ADOPTION));
 
 /** Undefined unless a promotion is writing the state log. */
 export function adoptionTokenOf(documents: Documents, log: PartitionId): string | undefined {
@@ -152,7 +145,7 @@ export interface Deferral {
 }
 
 export function isDeferred(documents: Documents, topic: TopicId, now: number): boolean {
-  const deferral = parse<Deferral>(documents.get(BACKUP_DOCUMENTS, DEFERRAL));
+  const deferral = parsedDocument<Deferral>(documents.get(BACKUP_DOCUMENTS, DEFERRAL));
   return deferral !== undefined && now < deferral.until && deferral.topics.includes(topic);
 }
 

@@ -7,7 +7,7 @@ import { dryRun, path, request, useApi, withQuery } from '../api.ts';
 import { bytes, count, plural, time } from '../format.ts';
 import { Action, type Values } from './action.tsx';
 import { Badge, Card, Empty, Facts, Pending } from './layout.tsx';
-import { Rows } from './table.tsx';
+import { CursorPager, Rows } from './table.tsx';
 
 /** The labels of the list's filters. */
 const FILTERS = { retrying: 'Retrying', overdue: 'Overdue', hot: 'Hot', failed: 'Failed' };
@@ -107,17 +107,7 @@ function ActorList({ plugin, prefix, filter }: Search) {
           ['Last change', ({ changedAt }) => time(changedAt)],
         ]}
       />
-      {(next !== null || cursors.length > 0) && (
-        <footer>
-          <span>Page {cursors.length + 1}</span>
-          <button type="button" disabled={cursors.length === 0} onClick={() => setCursors(cursors.slice(0, -1))}>
-            Previous
-          </button>
-          <button type="button" disabled={next === null} onClick={() => setCursors([...cursors, next as string])}>
-            Next
-          </button>
-        </footer>
-      )}
+      {(next !== null || cursors.length > 0) && <CursorPager cursors={cursors} next={next} onTurn={setCursors} />}
     </>
   );
 }

@@ -171,19 +171,38 @@ export function Search({ label, name = 'search' }: { label: string; name?: strin
   );
 }
 
+/** Turns the pages of a list that has cursors. `cursors` are those that have led to the present page. */
+export const CursorPager = ({
+  cursors,
+  next,
+  onTurn,
+}: {
+  cursors: readonly string[];
+  next: string | null | undefined;
+  onTurn: (cursors: string[]) => void;
+}) => (
+  <footer>
+    <span>Page {cursors.length + 1}</span>
+    <button type="button" disabled={cursors.length === 0} onClick={() => onTurn(cursors.slice(0, -1))}>
+      Previous
+    </button>
+    <button type="button" disabled={!next} onClick={() => next && onTurn([...cursors, next])}>
+      Next
+    </button>
+  </footer>
+);
+
 /** A searchable list that the API pages. */
 export function PagedTable<Row>({
   url,
   noun,
   tools,
-  toolsFor,
   empty,
   ...table
 }: TableProps<Row> & {
   url: string;
   noun: string;
   tools?: Content;
-  toolsFor?: (rows: readonly Row[], search: string) => Content;
 }) {
   const [search] = useUrlState('search');
   const [given, setSort] = useUrlState('sort');
@@ -208,7 +227,6 @@ export function PagedTable<Row>({
             {count(data.total)} {search ? 'found' : 'in total'}
           </span>
           {tools}
-          {toolsFor?.(data.items, search)}
         </div>
         <Rows
           rows={data.items}

@@ -10,7 +10,7 @@ import { dryRun, path, type RequestError, request, useApi, withQuery } from '../
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';
 import { Badge, Bar, Card, type Content, Empty, Facts, Pending, Problem, type Tone } from '../components/layout.tsx';
-import { type Column, Rows } from '../components/table.tsx';
+import { type Column, CursorPager, Rows } from '../components/table.tsx';
 import { count, duration, plural, time } from '../format.ts';
 import { splitHash, useUrlState } from '../url-state.ts';
 import { MessageDetail, VALUE_COLUMN } from './content.tsx';
@@ -152,17 +152,7 @@ function Page({
         columns={columnsOf(queue, state)}
         empty={<Empty title={`No ${state} ${nounOf(queue)}s${isPaged ? ' on this page' : ''}`} />}
       />
-      {isPaged && (
-        <footer>
-          <span>Page {cursors.length + 1}</span>
-          <button type="button" disabled={cursors.length === 0} onClick={() => onTurn(cursors.slice(0, -1))}>
-            Previous
-          </button>
-          <button type="button" disabled={!cursor} onClick={() => cursor && onTurn([...cursors, cursor])}>
-            Next
-          </button>
-        </footer>
-      )}
+      {isPaged && <CursorPager cursors={cursors} next={cursor} onTurn={onTurn} />}
     </>
   );
 }

@@ -5,7 +5,7 @@ import type { DeadLetterJson } from '../../services/admin/routes/dead-letters.ts
 import { dryRun, path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, EmptyList, Facts, Links, Page, Pending, Problem } from '../components/layout.tsx';
-import { PagedTable, Rows, Search, Table } from '../components/table.tsx';
+import { CursorPager, PagedTable, Rows, Search, Table } from '../components/table.tsx';
 import { count, optionalNumber, plural, time } from '../format.ts';
 import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
 import { ResendDeadLetter, TARGET } from '../messages/send-again.tsx';
@@ -186,17 +186,7 @@ function Letters({ name, selection, cursors, onTurn }: Props & { cursors: string
           ['', actions, 'actions'],
         ]}
       />
-      {isPaged && (
-        <footer>
-          <span>Page {cursors.length + 1}</span>
-          <button type="button" disabled={cursors.length === 0} onClick={() => onTurn(cursors.slice(0, -1))}>
-            Previous
-          </button>
-          <button type="button" disabled={!cursor} onClick={() => cursor && onTurn([...cursors, cursor])}>
-            Next
-          </button>
-        </footer>
-      )}
+      {isPaged && <CursorPager cursors={cursors} next={cursor} onTurn={onTurn} />}
     </>
   );
 }

@@ -2,7 +2,8 @@
 import { ReceivedMessage } from '../../client/received-message.ts';
 import { JOB } from '../../model/job.ts';
 import { matchesTopic } from '../../model/plugins.ts';
-import type { OutgoingMessage, SingletonContext } from '../../plugins/index.ts';
+import type { SingletonContext } from '../../plugins/index.ts';
+import { toBuffer } from '../../plugins/worker/records.ts';
 import type { SingletonInternals } from '../../plugins/worker/singleton.ts';
 import { isRetained } from '../../protocols/mqtt/records.ts';
 import type { Definition } from './definition.ts';
@@ -14,13 +15,6 @@ import { noticeOf } from './notice.ts';
 const REFUSALS = ['REJECTED_RECORD', 'INVALID_RECORD', 'BATCH_TOO_LARGE', 'INVALID_TIMESTAMP', 'INVALID_OPTION'];
 const EMPTY = Buffer.alloc(0);
 
-const bytesOf = (payload: OutgoingMessage['value']): Buffer | null => {
-  if (payload === null || payload === undefined) return null;
-  return typeof payload === 'string'
-    ? Buffer.from(payload)
-    : Buffer.from(payload.buffer, payload.byteOffset, payload.length);
-};
-
 export function receivedOf(message: InboundMessage, topic: string, now: number, offset = -1): ReceivedMessage {
   const { headers = [] } = message;
   const entries = Array.isArray(headers) || headers instanceof Map ? [...headers] : Object.entries(headers);
@@ -31,10 +25,10 @@ export function receivedOf(message: InboundMessage, topic: string, now: number, 
       offset,
       timestamp: message.timestamp ?? now,
     },
-    ...{ key: bytesOf(message.key), value: bytesOf(message.value) },
+    ...{ key: toBuffer(message.key), value: toBuffer(message.value) },
     headers: entries.map((entry) => {
       const [key, value] = Array.isArray(entry) ? entry : [entry.key, entry.value];
-      return { key, value: bytesOf(value) };
+      return { key, value: toBuffer(value) };
     }),
   });
 }

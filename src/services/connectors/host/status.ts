@@ -1,4 +1,6 @@
 /** Combines the nodes' reports into the status of each connector. */
+
+import { groupBy } from '../../../model/collections.ts';
 import {
   type BlockedPartition,
   CONNECTOR_STATES,
@@ -26,12 +28,9 @@ const sorted = (_: string, value: unknown): unknown =>
 
 function mismatchesOf(nodes: readonly ConnectorNodeStatus[], live: readonly number[]): string[] {
   const lacking = live.filter((id) => !nodes.some(({ node }) => node === id));
-  const variants = new Map<string, number[]>();
-  for (const { node, definition } of nodes.filter(({ definition }) => definition !== '')) {
-    const text = JSON.stringify(JSON.parse(definition), sorted);
-    variants.set(text, [...(variants.get(text) ?? []), node]);
-  }
-  const groups = [...variants.values()].map((ids) => `node ${ids.join(', ')}`);
+  const defined = nodes.filter(({ definition }) => definition !== '');
+  const variants = groupBy(defined, ({ definition }) => JSON.stringify(JSON.parse(definition), sorted));
+  const groups = [...variants.values()].map((same) => `node ${same.map(({ node }) => node).join(', ')}`);
   return [
     ...lacking.map((node) => `node ${node} does not define it, so that node's share of the work waits`),
     ...(groups.length > 1 ? [`its definition differs between ${groups.join(' and ')}`] : []),
@@ -66,11 +65,6 @@ function statusOf(reports: readonly ConnectorReport[], live: readonly number[]):
 export function statusesOf(reports: readonly NodeReport[]): ConnectorStatus[] {
   const all = reports.flatMap(({ connectors }) => connectors);
   const live = reports.map(({ node }) => node);
-  const names = [...new Set(all.map(({ name }) => name))].sort();
-  return names.map((name) =>
-    statusOf(
-      all.filter((report) => report.name === name),
-      live,
-    ),
-  );
+  const byName = groupBy(all, ({ name }) => name);
+  return [...byName.keys()].sort().map((name) => statusOf(byName.get(name) ?? [], live));
 }
