@@ -78,6 +78,7 @@ test('a dead metadata cache does not delay changes, and catches up after its res
 
 test('concurrent auto-creations of one name create one topic', (t) => {
   const world = new StateWorld({ shards: 2 });
+  const atStart = world.log(0).appends;
   const requests = world.askers.map((asker, shard) =>
     Array.from({ length: 20 }, () =>
       asker.send(`metadata-cache/${shard}`, { type: 'resolve', topic: 'new', create: true }),
@@ -89,7 +90,7 @@ test('concurrent auto-creations of one name create one topic', (t) => {
   );
   t.is(topics.length, 40);
   t.is(new Set(topics.map((topic) => (topic as Topic).id)).size, 1);
-  t.is(world.log(0).appends, 1);
+  t.is(world.log(0).appends - atStart, 1);
 });
 
 test('without topics.autoCreate a look-up names the setting', (t) => {
@@ -101,10 +102,11 @@ test('without topics.autoCreate a look-up names the setting', (t) => {
 
 test('producer ids are unique across restarts and are reserved in blocks', (t) => {
   const world = new StateWorld();
+  const atStart = world.log(0).appends;
   const ids = new Set<unknown>();
   for (let n = 0; n < 1_500; n++) ids.add(world.asker.ask('catalog', { type: 'producer' })?.producerId);
   t.is(ids.size, 1_500);
-  t.is(world.log(0).appends, 2);
+  t.is(world.log(0).appends - atStart, 2);
   const after = world.restart().asker.ask('catalog', { type: 'producer' })?.producerId;
   t.false(ids.has(after));
 });
