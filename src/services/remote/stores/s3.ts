@@ -38,8 +38,7 @@ const handlerOf = (http: HttpClient, idleMs: number) => ({
   async handle({ protocol, hostname, port, path, query = {}, method, headers, body }: SdkRequest) {
     const search = Object.entries(query).map((pair) => pair.map((part) => escapeStrictly(part ?? '')).join('='));
     const url = `${protocol}//${hostname}${port ? `:${port}` : ''}${path}?${search.join('&')}`;
-    const response = await http.send(url, { method, headers, body, idleMs });
-    return { response: { statusCode: response.statusCode, headers: response.headers, body: response } };
+    return { response: await http.send(url, { method, headers, body, idleMs }) };
   },
 });
 
