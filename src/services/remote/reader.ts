@@ -3,6 +3,7 @@
  * searches read, and those for which the ring has no room go through a cache on the heap.
  */
 
+import { LRUCache } from 'lru-cache';
 import { id } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
 import type { RemoteHead, RemoteResults } from '../../model/remote.ts';
@@ -45,14 +46,12 @@ export class RemoteReader {
   readonly #downloads: TransferBudget;
   readonly #downloaded: BlockCache;
   readonly #readAhead: ReadAhead;
-  /** Least recently used first. */
-  readonly #cache = new Map<string, { readonly bytes: number; readonly value: Promise<unknown> }>();
-  #freeBytes: number;
+  readonly #cache: LRUCache<string, Promise<unknown>>;
 
   /** @param ringBytes the cache on the heap gets half as much again. */
   constructor(store: ObjectStore, ringBytes: number, now = () => performance.now()) {
     this.#store = store;
-    this.#freeBytes = ringBytes / 2;
+    this.#cache = new LRUCache({ maxSize: Math.max(1, Math.floor(ringBytes / 2)) });
     this.#downloads = new TransferBudget(ringBytes / 4);
     this.#downloaded = new BlockCache(store, new DownloadRing(ringBytes, now));
     this.#readAhead = new ReadAhead(ringBytes / 2, now);
@@ -137,23 +136,12 @@ export class RemoteReader {
   }
 
   #cached<T>(key: string, bytes: number, load: () => Promise<T>): Promise<T> {
-    let entry = this.#cache.get(key);
-    if (entry === undefined) {
-      entry = { bytes, value: this.#downloads.run(bytes, load) };
-      entry.value.catch(() => this.#evict(key));
-    }
-    this.#evict(key);
-    for (const oldest of this.#cache.keys()) {
-      if (this.#freeBytes >= bytes) break;
-      this.#evict(oldest);
-    }
-    this.#cache.set(key, entry);
-    this.#freeBytes -= bytes;
-    return entry.value as Promise<T>;
-  }
-
-  #evict(key: string): void {
-    this.#freeBytes += this.#cache.get(key)?.bytes ?? 0;
-    this.#cache.delete(key);
+    const cached = this.#cache.get(key);
+    if (cached !== undefined) return cached as Promise<T>;
+    const value = this.#downloads.run(bytes, load);
+    value.catch(() => this.#cache.delete(key));
+    // An entry that exceeds the whole cache displaces all others.
+    this.#cache.set(key, value, { size: Math.min(bytes, this.#cache.maxSize) });
+    return value;
   }
 }

@@ -1,6 +1,7 @@
 /** Asks the service at `auth.httpUrl` about logins, and remembers those that it accepts. */
 
 import { createHmac, randomBytes } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { HttpClient } from '../../client/http/http-client.ts';
@@ -26,33 +27,9 @@ function questionOf(credentials: Credentials, { address, encrypted, certificate,
   return { username: user, password, token, clientid: clientId, address, encrypted, certificate };
 }
 
-/** The least recently accepted login is dropped first. */
-class Answers {
-  readonly #entries = new Map<string, { readonly identity: Identity; readonly at: number; readonly chars: number }>();
-  #chars = 0;
-
-  get(key: string, ageMsMax: number): Identity | undefined {
-    const entry = this.#entries.get(key);
-    if (entry === undefined || performance.now() - entry.at >= ageMsMax) return undefined;
-    return brokerNow() < (entry.identity.expiresAt ?? Number.POSITIVE_INFINITY) ? entry.identity : undefined;
-  }
-
-  set(key: string, identity: Identity | null): void {
-    this.#delete(key);
-    if (identity === null) return;
-    const chars = key.length + JSON.stringify(identity).length;
-    this.#entries.set(key, { identity, at: performance.now(), chars });
-    this.#chars += chars;
-    for (const oldest of this.#entries.keys()) {
-      if (this.#chars <= CACHE_CHARS_MAX) break;
-      this.#delete(oldest);
-    }
-  }
-
-  #delete(key: string): void {
-    this.#chars -= this.#entries.get(key)?.chars ?? 0;
-    this.#entries.delete(key);
-  }
+interface Answer {
+  readonly identity: Identity;
+  readonly at: number;
 }
 
 function poster(url: string, token: string): (body: string) => Promise<[status: number, body: string]> {
@@ -71,7 +48,16 @@ function poster(url: string, token: string): (body: string) => Promise<[status: 
 export function httpAuthenticator(settings: AuthSettings, logger: Logger): Authenticator {
   const { 'auth.httpCacheMs': cacheMs, 'auth.httpStaleMs': staleMs } = settings;
   const post = poster(settings['auth.httpUrl'], settings['auth.httpToken']);
-  const answers = new Answers();
+  const answers = new LRUCache<string, Answer>({
+    maxSize: CACHE_CHARS_MAX,
+    sizeCalculation: ({ identity }, key) => key.length + JSON.stringify(identity).length,
+  });
+  const remembered = (key: string, ageMsMax: number): Identity | undefined => {
+    // The least recently accepted login is dropped first, so a lookup does not count as a use.
+    const answer = answers.peek(key);
+    if (answer === undefined || performance.now() - answer.at >= ageMsMax) return undefined;
+    return brokerNow() < (answer.identity.expiresAt ?? Number.POSITIVE_INFINITY) ? answer.identity : undefined;
+  };
   // The cache must not hold passwords.
   const secret = randomBytes(32);
   let nextWarningAt = 0;
@@ -80,12 +66,15 @@ export function httpAuthenticator(settings: AuthSettings, logger: Logger): Authe
     const question = questionOf(credentials, origin);
     const body = JSON.stringify(question);
     const key = createHmac('sha256', secret).update(body).digest('base64');
-    const fresh = answers.get(key, cacheMs);
+    const fresh = remembered(key, cacheMs);
     if (fresh !== undefined) return fresh;
     try {
       const identity = identityIn(...(await post(body)), question.username ?? origin.clientId ?? '');
-      if (identity !== null) loginRulesOf(identity.rules);
-      answers.set(key, identity);
+      if (identity === null) answers.delete(key);
+      else {
+        loginRulesOf(identity.rules);
+        answers.set(key, { identity, at: performance.now() });
+      }
       return identity;
     } catch (error) {
       if (performance.now() >= nextWarningAt) {
@@ -94,7 +83,7 @@ export function httpAuthenticator(settings: AuthSettings, logger: Logger): Authe
         const reason = error instanceof SyntaxError ? 'the answer is not JSON' : (error as Error).message;
         logger.warn({ reason }, 'the service at auth.httpUrl gave no valid answer');
       }
-      const stale = answers.get(key, cacheMs + staleMs);
+      const stale = remembered(key, cacheMs + staleMs);
       if (stale === undefined) throw new Refusal('UNAVAILABLE', 'the login service is unavailable');
       return stale;
     }

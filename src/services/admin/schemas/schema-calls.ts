@@ -3,6 +3,7 @@
  * take turns, so one user's costly schemas delay another's call by at most one call each.
  */
 import { createHash } from 'node:crypto';
+import { LRUCache } from 'lru-cache';
 import { CallboardError } from '../../../client/errors.ts';
 import { MIB } from '../../../model/limits.ts';
 import {
@@ -33,9 +34,11 @@ export class SchemaCalls {
   readonly #limits: typeof CALL_LIMITS;
   /** The next user first. */
   readonly #waiting = new Map<string, WaitingCall[]>();
-  /** Results as JSON, oldest first. */
-  readonly #cache = new Map<string, string>();
-  #cacheChars = 0;
+  /** Results as JSON. */
+  readonly #cache = new LRUCache<string, string>({
+    maxSize: CACHE_CHARS_MAX,
+    sizeCalculation: ({ length }) => CACHE_ENTRY_CHARS + length,
+  });
   #process: SchemaProcess | null = null;
   /** Receives the process's next response, or the reason why it ended. */
   #receive: (outcome: SchemaCallResult | string) => void = () => {};
@@ -57,7 +60,7 @@ export class SchemaCalls {
       const cached = this.#cache.get(key);
       if (cached !== undefined) return JSON.parse(cached);
       const result = await this.#enqueue(user, { name, args });
-      this.#remember(key, JSON.stringify(result));
+      this.#cache.set(key, JSON.stringify(result));
       return result;
     };
     return run as RunSchemaCall;
@@ -67,17 +70,6 @@ export class SchemaCalls {
     this.#isClosed = true;
     clearTimeout(this.#idleTimer);
     this.#process?.kill('the node is stopping');
-  }
-
-  #remember(key: string, json: string): void {
-    if (this.#cache.has(key)) return;
-    this.#cache.set(key, json);
-    this.#cacheChars += CACHE_ENTRY_CHARS + json.length;
-    for (const [oldest, { length }] of this.#cache) {
-      if (this.#cacheChars <= CACHE_CHARS_MAX) break;
-      this.#cache.delete(oldest);
-      this.#cacheChars -= CACHE_ENTRY_CHARS + length;
-    }
   }
 
   #enqueue(user: string, request: SchemaCall): Promise<unknown> {
