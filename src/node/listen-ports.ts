@@ -3,6 +3,7 @@
  * SO_REUSEPORT, so without this check they would silently share a port with another broker.
  */
 
+import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import type { Listener, ListenerStatus } from '../model/listeners.ts';
 import { usesEmbeddedEndpoint } from '../settings/cluster.ts';
@@ -92,16 +93,13 @@ async function reserve(port: number, until: AbortSignal): Promise<boolean> {
 }
 
 /** Binds the port exclusively, releases it, and returns its number. */
-function probe(host: string, port: number): Promise<number> {
-  return new Promise((resolve, reject) => {
-    // A reconnecting client may arrive during the probe, and close() would wait for it.
-    const server = createServer((socket) => socket.destroy());
-    server.once('error', reject);
-    server.listen({ host, port, exclusive: true }, () => {
-      const bound = (server.address() as AddressInfo).port;
-      server.close(() => resolve(bound));
-    });
-  });
+async function probe(host: string, port: number): Promise<number> {
+  // A reconnecting client may arrive during the probe, and close() would wait for it.
+  const server = createServer((socket) => socket.destroy());
+  await once(server.listen({ host, port, exclusive: true }), 'listening');
+  const bound = (server.address() as AddressInfo).port;
+  await once(server.close(), 'close');
+  return bound;
 }
 
 async function probeUdp(host: string, port: number): Promise<number> {

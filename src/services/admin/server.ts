@@ -1,5 +1,6 @@
 /** The admin HTTP server: health checks, Prometheus metrics, and the socket of the API and the portal. Every request is limited in size and time. */
 
+import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
@@ -262,29 +263,20 @@ function rejectMalformed(error: Pick<NodeJS.ErrnoException, 'code'>, socket: Soc
   socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`, () => socket.destroy());
 }
 
-function listening(server: Server, { host, port, setting = 'admin.port' }: AdminOptions): Promise<AddressInfo> {
-  return new Promise((resolve, reject) => {
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      const why =
-        error.code === 'EADDRINUSE'
-          ? `the port is in use; stop the other process or change ${setting}`
-          : `${error.message}; see admin.host and ${setting}`;
-      reject(new Error(`the admin server cannot listen on ${host}:${port}: ${why}`, { cause: error }));
-    });
-    server.listen({ host, port, exclusive: true }, () => {
-      server.removeAllListeners('error');
-      resolve(server.address() as AddressInfo);
-    });
+async function listening(server: Server, { host, port, setting = 'admin.port' }: AdminOptions): Promise<AddressInfo> {
+  await once(server.listen({ host, port, exclusive: true }), 'listening').catch((error: NodeJS.ErrnoException) => {
+    const why =
+      error.code === 'EADDRINUSE'
+        ? `the port is in use; stop the other process or change ${setting}`
+        : `${error.message}; see admin.host and ${setting}`;
+    throw new Error(`the admin server cannot listen on ${host}:${port}: ${why}`, { cause: error });
   });
+  return server.address() as AddressInfo;
 }
 
-function close(server: Server): Promise<void> {
-  return new Promise((resolve) => {
-    const late = setTimeout(() => server.closeAllConnections(), CLOSE_MS_MAX);
-    server.close(() => {
-      clearTimeout(late);
-      resolve();
-    });
-    server.closeIdleConnections();
-  });
+async function close(server: Server): Promise<void> {
+  const late = setTimeout(() => server.closeAllConnections(), CLOSE_MS_MAX);
+  // This also closes the idle connections.
+  await new Promise((resolve) => server.close(resolve));
+  clearTimeout(late);
 }
