@@ -1,3 +1,7 @@
+/**
+ * Copies the partitions of one mirror that a shard leads. Each source broker has one fetch in flight for all its
+ * partitions, while the previous response is appended, so a broker takes the memory of two responses.
+ */
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';

@@ -1,3 +1,14 @@
+/**
+ * Keeps cuts of the source's state. Nothing acts on them before a promotion.
+ *
+ * Each cut is saved once its logs are copied, with the list of the topics whose copies are `behind` it. For such a topic,
+ * two earlier cuts are kept: the latest that it has reached, which a promotion would use, and the next, which it will reach
+ * first. A topic that the source has deleted is behind all later cuts, and so keeps its last state.
+ *
+ * A cut covers up to 25 logs, and leaves out those that are not in use. The end offsets of the state logs of the 16
+ * queue coordinators and the four schedulers are read at the same moment. The end offsets of the schedulers' four
+ * payload logs and of the relocation log are read afterwards, so they include every record that the state refers to.
+ */
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import {
   holdOf,
