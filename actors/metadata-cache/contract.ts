@@ -4,7 +4,6 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Allowance } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId, TopicId } from '../../src/model/ids.ts';
-import type { ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
 import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
 import type { Topic } from '../../src/model/topic.ts';
@@ -28,8 +27,6 @@ export type MetadataRequest =
       readonly changesOnly?: true;
       readonly waitMs?: number;
     }
-  /** → `clusterDescribed`, whose records rebuild a `ClusterState`. There are none on a standalone node. */
-  | { readonly type: 'describeCluster'; readonly request: number }
   /** → `resolved`, once the cache is loaded. Subscribes the sender to `topicChanged` and `topicGone` for this topic. */
   | {
       readonly type: 'resolve';
@@ -83,7 +80,6 @@ export type MetadataResponse =
       /** Present if `documents` has only those that changed. */
       readonly deleted?: readonly string[] | undefined;
     }
-  | { readonly type: 'clusterDescribed'; readonly request: number; readonly records: readonly ClusterRecord[] }
   | { readonly type: 'resolved'; readonly request: number; readonly topic: Topic }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault }
   | { readonly type: 'topics'; readonly request: number; readonly topics: readonly Topic[] }

@@ -98,7 +98,6 @@ class MetadataCache implements Actor<Inbox> {
       case 'watchMetadata':
       case 'outage':
       case 'readDocuments':
-      case 'describeCluster':
       case 'readEpoch':
       case 'checkUnused':
       case 'resolve':
@@ -163,9 +162,6 @@ class MetadataCache implements Actor<Inbox> {
         this.#context.reply(from, { type: 'unusedReport', request: message.request, areUnused } satisfies UnusedReport);
         break;
       }
-      case 'describeCluster':
-        this.#shared.describeCluster(message.request, from);
-        break;
       case 'resolve':
         this.#resolve(message, from);
         break;

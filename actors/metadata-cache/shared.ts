@@ -104,11 +104,6 @@ export class SharedMetadataUpdater {
     else respond();
   }
 
-  describeCluster(request: number, from: Address): void {
-    const records = [...this.#metadata.cluster.snapshot()];
-    this.#context.reply(from, { type: 'clusterDescribed', request, records } satisfies MetadataResponse);
-  }
-
   #notify(watcher: Address): void {
     this.#context.reply(watcher, { type: 'metadataChanged', shardToken: this.#metadata.shardToken });
   }

@@ -342,7 +342,7 @@ export class QueueCalls {
   #serve(queue: Queue, request: SingleQueueRequest, caller: Caller): void {
     const removes = request.call === 'changeMessage' || request.call === 'removeMessages';
     if (removes && this.#awaitsEntry(queue, request, caller, 'queue clean')) return;
-    const { from, respond, commit } = caller;
+    const { from, commit } = caller;
     const { consumers } = this;
     const { call } = request;
     if (call === 'acquire' || call === 'settle' || call === 'declareQueue' || call === 'resetQueue')
@@ -365,16 +365,6 @@ export class QueueCalls {
       case 'confirmJobs':
       case 'awaitJobs':
         this.#messages.handle(queue, request, caller);
-        break;
-      case 'consume':
-        respond(consumers.consume(queue, request, caller) ?? { call });
-        break;
-      case 'credit':
-        respond(consumers.credit(queue, request, from) ?? { call });
-        break;
-      case 'cancelConsumer':
-        consumers.cancel(queue, request.consumer, request.keepLeases === true, from);
-        respond({ call });
         break;
       case 'cancelAcquire':
       case 'releaseLeases':

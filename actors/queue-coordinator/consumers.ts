@@ -1,4 +1,4 @@
-/** The consumers that other actors register, by `acquire` or `consume`. They end with their sender. */
+/** The consumers that other actors register, by `acquire`. They end with their sender. */
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Consumer } from '../../src/core/delivery/consumer.ts';
@@ -12,8 +12,7 @@ import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery, MessageLease } from '../../src/model/queue.ts';
-import type { AcquireReply, AcquireRequest, ConsumeRequest, QueueReply } from '../../src/requests/queues.ts';
-import type { QueuePush } from './contract.ts';
+import type { AcquireReply, AcquireRequest, QueueReply } from '../../src/requests/queues.ts';
 import type { Recheck } from './rights.ts';
 import type { Commits } from './roles.ts';
 import { type WorkerConnection, Workers } from './workers.ts';
@@ -85,9 +84,8 @@ function batchesOf(messages: readonly StoredMessage[]): Uint8Array[] {
  * class only subscribes a consumer to its queue and sends what it is given; `Dispatcher` chooses the messages.
  *
  * An `acquire` is a long poll. Its consumer ends with the first delivery, a timeout or a cancellation. If the delivery has
- * timed leases, the response is unsent until those are logged. A `consume` registers a consumer that stays, and to which
- * messages are pushed while it has credit. Its leases, like those of an acquire with `leaseMs` 0, are connection-bound: they
- * have no time limit, and are released when the sender, which is the actor that has made the request, goes down.
+ * timed leases, the response is unsent until those are logged. With `leaseMs` 0 the leases are connection-bound: they have no
+ * time limit, and are released when the sender, which is the actor that has made the request, goes down.
  *
  * What always holds:
  * - An acquire gets exactly one response, unless the coordinator stops first.
@@ -192,7 +190,7 @@ export class Consumers {
   /** Sends the waiting acquires to the coordinator's successor. */
   redirectAcquires(): void {
     for (const { consumers } of this.#senders.values())
-      for (const consumer of consumers.keys()) if (consumer.once) consumer.cancelled(MOVED);
+      for (const consumer of consumers.keys()) consumer.cancelled(MOVED);
   }
 
   /** Takes back the owner's leases that no response has handed out yet, without counting the deliveries. */
@@ -205,43 +203,6 @@ export class Consumers {
     const { queue, leases } = unsent;
     if (!this.#unsent.delete(unsent) || !this.#engine.state.has(queue)) return;
     for (const lease of leases) queue.settle({ ...lease, action: 'release' });
-  }
-
-  consume(
-    queue: Queue,
-    { consumer: name, messages, bytes, autoAck = false, priority = 0 }: ConsumeRequest,
-    { from, recheck }: Caller,
-  ): Fault | null {
-    if (this.#find(queue, from, name) !== undefined) return fault('INVALID_REQUEST', `consumer ${name} already exists`);
-    const push = (message: QueuePush): void => this.#engine.client.context.reply(from, message);
-    const consumer: Consumer = {
-      owner: boundOwner(from, name),
-      credit: { messages, bytes },
-      autoAck,
-      priority,
-      denial: recheck,
-      deliver: (delivered) => push({ type: 'queueDelivery', consumer: name, messages: delivered }),
-      cancelled: (reason) => {
-        this.#remove(from, consumer, queue);
-        push({ type: 'consumerCancelled', consumer: name, fault: reason });
-      },
-    };
-    return this.#add(from, consumer, queue);
-  }
-
-  credit(queue: Queue, request: Pick<ConsumeRequest, 'consumer' | 'messages' | 'bytes'>, from: Address): Fault | null {
-    const consumer = this.#find(queue, from, request.consumer);
-    if (consumer === undefined) return fault('UNKNOWN_MEMBER', `consumer ${request.consumer} does not exist`);
-    consumer.credit.messages += request.messages;
-    consumer.credit.bytes += request.bytes;
-    queue.wake();
-    return null;
-  }
-
-  cancel(queue: Queue, name: string, keepLeases: boolean, from: Address): void {
-    const consumer = this.#find(queue, from, name);
-    if (consumer !== undefined) this.#remove(from, consumer, queue);
-    if (!keepLeases) queue.release(boundOwner(from, name));
   }
 
   down({ name, incarnation }: Address): void {
@@ -269,11 +230,6 @@ export class Consumers {
       }
     }
     assert(this.#unsent.size <= this.#engine.awaitingCommit, 'an unsent response must wait for a commit');
-  }
-
-  #find(queue: Queue, from: Address, name: string): Consumer | undefined {
-    const owner = boundOwner(from, name);
-    return queue.consumers.find((consumer) => consumer.owner === owner && !consumer.once);
   }
 
   #add(from: Address, consumer: Consumer, queue: Queue): Fault | null {

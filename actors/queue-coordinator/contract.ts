@@ -11,7 +11,7 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { Holder } from '../../src/model/holders.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { Delivery, PartitionQueueRef, QueueRef, QueueSettings } from '../../src/model/queue.ts';
+import type { PartitionQueueRef, QueueRef, QueueSettings } from '../../src/model/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 
@@ -160,11 +160,6 @@ export interface RetentionAnswer {
     readonly unread: number;
   };
 }
-
-/** Sent to the actor that called `consume`, after the reply. */
-export type QueuePush =
-  | { readonly type: 'queueDelivery'; readonly consumer: string; readonly messages: readonly Delivery[] }
-  | { readonly type: 'consumerCancelled'; readonly consumer: string; readonly fault: Fault };
 
 export const queueCoordinatorAddress = (
   node: Address['node'],

@@ -22,8 +22,6 @@ import type { Moves, Queues, StateWriter } from './roles.ts';
  */
 export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 'delete' | null>> = {
   acquire: 'read',
-  consume: 'read',
-  credit: 'read',
   settle: 'read',
   peekQueue: 'read',
   browseQueue: 'read',
@@ -43,7 +41,6 @@ export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 
   enqueue: null,
   addJobs: null,
   confirmJobs: null,
-  cancelConsumer: null,
   cancelAcquire: null,
   releaseLeases: null,
 };

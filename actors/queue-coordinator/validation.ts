@@ -58,12 +58,6 @@ export function checkQueueRequest(request: SingleQueueRequest): Fault | null {
       );
     case 'settle':
       return checkSettle(request);
-    case 'consume':
-    case 'credit':
-      return (
-        range('messages', request.messages, -Number.MAX_SAFE_INTEGER) ??
-        range('bytes', request.bytes, -Number.MAX_SAFE_INTEGER)
-      );
     case 'peekQueue':
       return range('from', request.from, 0) ?? range('messagesMax', request.messagesMax, 1, UNACKED_MAX);
     case 'removeMessages':

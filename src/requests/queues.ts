@@ -98,17 +98,6 @@ export interface SettleReply {
   )[];
 }
 
-/** Starts push delivery to the sender, with connection-bound leases. */
-export interface ConsumeRequest extends Call<'consume'> {
-  /** Unique among the sender's consumers of this queue. */
-  readonly consumer: string;
-  /** Initial credit. Deliveries use it up, and only `credit` adds to it. */
-  readonly messages: number;
-  readonly bytes: number;
-  readonly autoAck?: boolean;
-  readonly priority?: number;
-}
-
 /** Lists the messages that the queue holds, from a position on. Without a state, it lists those of any. */
 export interface BrowseRequest extends Call<'browseQueue'> {
   /**
@@ -191,7 +180,6 @@ export type SingleQueueRequest =
   | MessageRequest
   | AcquireRequest
   | SettleRequest
-  | ConsumeRequest
   /** Also trims an outcome queue. Only the coordinator of its job queue gives `keep` or `counts`. */
   | (Call<'declareQueue'> & QueueDeclaration & { readonly keep?: KeepLimits; readonly counts?: KeptQuery })
   | Call<'describeQueue'>
@@ -223,8 +211,6 @@ export type SingleQueueRequest =
   | (Call<'unbind'> & { readonly topic: TopicId })
   /** Publishes to topics that the queue is bound to, and reports QUEUE_FULL for messages that it refuses. */
   | (Call<'enqueue'> & { readonly messages: readonly NewMessage[] })
-  | (Call<'credit'> & { readonly consumer: string; readonly messages: number; readonly bytes: number })
-  | (Call<'cancelConsumer'> & { readonly consumer: string; readonly keepLeases?: boolean })
   /** Completes the owner's waiting `acquire` requests. `abandoned`: the sender no longer reads their replies. */
   | (Call<'cancelAcquire'> & { readonly owner: string; readonly abandoned?: boolean })
   /** Also returns the owner's messages to the queue. */
@@ -280,6 +266,6 @@ export type QueueReply =
   /** The messages have no data. The client must look up the jobs that are `gone`. */
   | Replies<'awaitJobs', { readonly messages: readonly HeldMessage[]; readonly gone: readonly JobPlace[] }>
   | Replies<'enqueue', { readonly outcomes: readonly PublishOutcome[] }>
-  | Replies<'bind' | 'unbind' | 'consume' | 'credit' | 'cancelConsumer' | 'cancelAcquire' | 'releaseLeases'>
+  | Replies<'bind' | 'unbind' | 'cancelAcquire' | 'releaseLeases'>
   | Replies<'listQueues', { readonly queues: readonly QueueReport[] }>
   | Replies<'queueCommand', { readonly result: unknown }>;

@@ -21,7 +21,6 @@ export interface Consumer {
   readonly sharedCredit?: Credit;
   /** If positive, leases are timed, and must be committed before a client sees them. Otherwise they last until released. */
   readonly leaseMs?: number;
-  readonly autoAck?: boolean;
   /** Consumers with a lower priority get only the messages for which the others have no credit. */
   readonly priority?: number;
   /** Takes all it can instead of taking turns, and is removed after one delivery. */

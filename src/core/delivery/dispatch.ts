@@ -499,7 +499,7 @@ export class Dispatch {
       const isRepeated = slot.leaseId > 0 || queue.mayHaveDelivered(entry.position);
       slot.leaseId = leaseId;
       if (slot.until > 0) slot.until += leadMs;
-      if (consumer.autoAck || entry.transient) queue.finish(slot, 'acked');
+      if (entry.transient) queue.finish(slot, 'acked');
       return deliveryOf(messages[index] as StoredMessage, entry, leaseId, slot.deliveries, isRepeated);
     });
     if (queue.window.size < size && (queue.ready > 0 || !queue.window.backlog.indexed)) queue.wake();

@@ -1,6 +1,5 @@
 /** A message that crashes its consumer must not take the rest of its batch with it. Simulated time. */
 import test from 'ava';
-import { MIB } from '../../../src/model/limits.ts';
 import type { QueueSettings } from '../../../src/model/queue.ts';
 import { QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 
@@ -45,7 +44,7 @@ for (const [kind, ordered] of [
 test('a consumer with a prefetch and no timed leases, as in AMQP, loses only one message', (t) => {
   const { node, queue, take } = setUp('indexed');
   for (let crashes = 0; crashes < 3; crashes++) {
-    node.call({ call: 'consume', queue, consumer: 'pushed', messages: 100, bytes: MIB });
+    node.acquire(queue, { leaseMs: 0, waitMs: 200 });
     node.wait(500);
     t.is(node.report(queue).leased, crashes < 2 ? VALUES.length : 1);
     node.disconnect();

@@ -1,11 +1,12 @@
 /** The limits of a whole queue, on a standalone node in simulated time. */
 import test from 'ava';
+import { queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { NO_SLICES, nextDeliveryAt, withDelivery } from '../../../src/core/delivery/rate-window.ts';
 import { HeapBudget } from '../../../src/model/heap-account.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
-import { content, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
+import { coordinatorOfScope, type Delivery, type QueueSettings } from '../../../src/model/queue.ts';
+import { content, NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 import { sized } from '../../support/long.ts';
 import { seedsUpTo } from '../../support/seeds.ts';
 
@@ -192,8 +193,11 @@ test('a length limit counts the messages that a waiting worker may not take', (t
     });
     fill('a', 1);
     take();
-    node.call({ call: 'consume', queue, consumer: 'idle', messages: 100, bytes: KIB });
+    node.send(queueCoordinatorAddress(NODE, coordinatorOfScope(queue.name)), {
+      type: 'queueRequest',
+      ask: { call: 'acquire', queue, owner: 'idle', messagesMax: 100, bytesMax: KIB, waitMs: 30_000 },
+    });
     fill('a', 10);
-    t.like(node.report(queue), { leased: 1, ready: 2 }, limit);
+    t.like(node.report(queue), { leased: 1, ready: 2, consumers: 1 }, limit);
   }
 });

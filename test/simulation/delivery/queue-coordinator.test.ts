@@ -125,25 +125,16 @@ for (const kind of ['partition', 'indexed'] as const) {
     t.like(node.report(queue).totals, { expired: 2, deadLettered: 2 });
   });
 
-  test(`${kind} queue: push consumers take turns within their credit, and a disconnect returns their messages`, (t) => {
+  test(`${kind} queue: a disconnect returns the messages of connection-bound leases`, (t) => {
     const { node, topic, queue } = setUp(kind);
-    const pushed = () => {
-      node.wait(100);
-      return node.pushed
-        .splice(0)
-        .map((push) => `${push.consumer}: ${'messages' in push ? valuesOf(push.messages) : push.fault.code}`);
-    };
-    for (const consumer of ['a', 'b']) node.call({ call: 'consume', queue, consumer, messages: 2, bytes: 3 });
+    const take = (owner: string, messagesMax: number) =>
+      valuesOf(node.acquire(queue, { owner, messagesMax, leaseMs: 0, waitMs: 100 }));
     node.publish(topic, numbers(6));
-    t.deepEqual(pushed(), ['a: 0,2', 'b: 1,3']);
-    node.call({ call: 'credit', queue, consumer: 'b', messages: 10, bytes: 0 });
-    t.deepEqual(pushed(), ['b: 4']);
+    t.deepEqual(take('a', 3), ['0', '1', '2']);
+    t.deepEqual(take('b', 2), ['3', '4']);
     node.call({ call: 'settle', queue, owner: 'a', settlements: [{ first: 2, last: 2, action: 'ack' }] });
     node.disconnect();
-    node.call({ call: 'consume', queue, consumer: 'c', messages: 10, bytes: 10 });
-    t.deepEqual(pushed(), ['c: 0,1,3,4,5']);
-    node.call({ call: 'deleteQueue', queue });
-    t.deepEqual(pushed(), ['c: UNKNOWN_QUEUE']);
+    t.deepEqual(take('c', 10), ['0', '1', '3', '4', '5']);
   });
 
   test(`${kind} queue: offsets that a memory topic reuses after a restart are delivered`, (t) => {
@@ -164,9 +155,9 @@ for (const kind of ['partition', 'indexed'] as const) {
     t.like(node.report(queue), { ready: 0, leased: 1, totals: { dropped: 999 } });
     node.publish(topic, numbers(1_000));
     t.deepEqual(node.acquire(queue, { declare: { settings: { paused: true } }, waitMs: 500 }), []);
-    node.call({ call: 'consume', queue, consumer: 'a', messages: 1_000, bytes: 10_000, autoAck: true });
     node.call({ call: 'declareQueue', queue, settings: { paused: false, messagesPerSecondMax: 20 } });
-    node.wait(5_000);
+    for (const until = node.world.clock.now() + 5_000; node.world.clock.now() < until; )
+      node.settle(queue, node.acquire(queue, { waitMs: 100 }), 'ack');
     t.true(Math.abs(node.report(queue).totals.acked - 100) < 10);
   });
 

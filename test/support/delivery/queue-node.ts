@@ -7,11 +7,7 @@ import { type MetadataResponse, metadataCacheAddress } from '../../../actors/met
 import { fromLog, type NodeInit } from '../../../actors/node.ts';
 import { type PartitionResponse, partitionAddress } from '../../../actors/partition/contract.ts';
 import { preloaded } from '../../../actors/preloaded.ts';
-import {
-  type QueueCoordinatorResponse,
-  type QueuePush,
-  queueCoordinatorAddress,
-} from '../../../actors/queue-coordinator/contract.ts';
+import { type QueueCoordinatorResponse, queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import type { Address, Context, Kind, Message } from '../../../runtime/actor.ts';
 import type { Continuation } from '../../../runtime/ask.ts';
 import { World } from '../../../runtime/simulated/world.ts';
@@ -55,7 +51,6 @@ export function content(
 
 export class QueueNode {
   readonly world = new World({ seed: 1, functions });
-  readonly pushed: QueuePush[] = [];
   /** The types of the messages that the queue coordinators have received. */
   readonly received: string[] = [];
   readonly #overrides: Partial<NodeInit>;
@@ -237,7 +232,6 @@ export class QueueNode {
       receive: (message: Message & { run?(context: Context): void; request?: number }) => {
         message.run?.(context);
         if (message.request !== undefined) this.#responses.set(message.request, message);
-        else if ('consumer' in message) this.pushed.push(message as QueuePush);
       },
     });
     const client: Kind = { make, supervision: fromLog, place: () => 0, begins: 'demand', mailboxMax: 1_000 };
