@@ -4,9 +4,7 @@
  */
 
 import { id, type PartitionId } from '../../src/model/ids.ts';
-import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import type { BrokerClient } from './broker-client.ts';
 
@@ -31,23 +29,12 @@ export const isQueueLogInUse = ({ documents }: Pick<ShardMetadata, 'documents'>,
 
 /** Registers the calling actor. */
 export function markInUse(client: BrokerClient, then: () => void): void {
-  const retry = (): unknown => client.after(RETRY_MS, () => markInUse(client, then));
-  ensureDocument(client, IN_USE_DOCUMENTS, { key: client.context.self.name, json: 'true' }, then, retry);
-}
-
-/** Writes a document unless it exists. */
-export function ensureDocument(
-  client: BrokerClient,
-  namespace: DocumentNamespace,
-  write: DocumentWrite,
-  then: () => void,
-  failed: () => void,
-): void {
-  if (client.metadata.documents.get(namespace, write.key) !== undefined) then();
+  const key = client.context.self.name;
+  if (client.metadata.documents.get(IN_USE_DOCUMENTS, key) !== undefined) then();
   else
     client.ask<CatalogRequest, CatalogResponse & { type: 'documentsWritten' }>(
       catalogAddress(client.context.node),
-      { type: 'writeDocuments', namespace, writes: [write] },
-      (response) => (response.type === 'refused' ? failed() : then()),
+      { type: 'writeDocuments', namespace: IN_USE_DOCUMENTS, writes: [{ key, json: 'true' }] },
+      (response) => (response.type === 'refused' ? client.after(RETRY_MS, () => markInUse(client, then)) : then()),
     );
 }

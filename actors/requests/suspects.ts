@@ -58,7 +58,7 @@ function notifyWhileQuiet(context: RequestContext, notice: SuspectNotice): void 
   );
 }
 
-/** A coordinator that does not answer may have given the consumer a message. One of the previous release is not waited for. */
+/** A coordinator that does not answer may have given the consumer a message. One of 0.6.0 lacks the command, and is not waited for. */
 function notify(context: RequestContext, command: SuspectNotice, then: (answers: SuspectAnswer[]) => void): void {
   gatherEach<PartitionId, SuspectAnswer>(
     queueLogsInUse(context.metadata),

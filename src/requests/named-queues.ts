@@ -99,9 +99,9 @@ export type NamedQueueReply =
       readonly definitions: readonly QueueDefinition[];
       /** The broker's time in Unix ms, by which finished jobs age. */
       readonly now: number;
-      /** For a request with `name`, once all nodes have the feature `ownedJobs`. */
+      /** For a request with `name`. */
       readonly ownedJobs?: { readonly delayMsMax: number };
-      /** Likewise for the feature `jobQuestions`. */
+      /** Likewise. Only the 0.6.0 client reads it. */
       readonly jobQuestions?: boolean;
     }
   | { readonly call: 'dropQueue' };

@@ -123,7 +123,7 @@ export interface ChangeMessageRequest extends Call<'changeMessage'>, KeptForUndo
 export interface FindJobsRequest extends Call<'findJobs'> {
   /** Distinct. */
   readonly ids: readonly string[];
-  /** For a single id that the queue does not hold: also look among the finished jobs. Needs the feature `jobQuestions`. */
+  /** For a single id that the queue does not hold: also look among the finished jobs. */
   readonly withFinished?: boolean;
 }
 
@@ -169,7 +169,6 @@ export type MessageRequest =
   | BrowseRequest
   | ChangeMessageRequest
   | FindJobsRequest
-  /** Needs the feature `jobQuestions`. */
   | Call<'countJobs'>
   | AddJobsRequest
   | ConfirmJobsRequest

@@ -101,7 +101,7 @@ export class Lifecycle {
       this.#store.recoverIds(session);
       if (session.offlineAt === 0) this.#interrupted.set(session, Number.POSITIVE_INFINITY);
       if (session.offlineAt !== 0) this.#scheduleExpiry(session);
-      else if (session.peer !== null && this.#isResumable) this.#addOrphan(session);
+      else if (session.peer !== null && this.#environment.metadata.clustered) this.#addOrphan(session);
       else this.#giveUp(session);
     }
     if (this.#interrupted.size > 0)
@@ -171,7 +171,7 @@ export class Lifecycle {
 
   /** The event waits as the will does, because the sessions of its subscribers may be moving off the same failed node. */
   connectionLost(session: Session): void {
-    if (!this.#isResumable) {
+    if (!this.#environment.metadata.clustered) {
       this.disconnect(session, 'postpone', 'node_down');
       return;
     }
@@ -197,10 +197,6 @@ export class Lifecycle {
       this.#end(session);
     }
     return session !== undefined;
-  }
-
-  get #isResumable(): boolean {
-    return this.#environment.metadata.clustered;
   }
 
   #resume(
@@ -292,7 +288,7 @@ export class Lifecycle {
     const { host, security, totals, now } = this.#environment;
     const { clientId, sessionExpiry: expiry, principal, version, cleanStart, keepAlive } = command;
     const resumed = this.#takeOver(command, from);
-    const isResumable = this.#isResumable;
+    const isResumable = this.#environment.metadata.clustered;
     const session =
       resumed ?? this.#store.create(clientId, expiry > 0 || isResumable, security.allowance(principal)?.user);
     const id = isResumable ? Math.floor(host.context.random.next() * Number.MAX_SAFE_INTEGER) : 0;

@@ -140,8 +140,8 @@ export class JobIntake implements Screen {
       inquiry = undefined;
     }
     intake.verdicts = null;
-    if (end <= from || !this.#mayRoute(queue, intake, log)) {
-      this.#engine.client.after(end <= from ? RETRY_MS : POLL_MS, () => waiter.wake());
+    if (!this.#mayRoute(queue, intake, log)) {
+      this.#engine.client.after(POLL_MS, () => waiter.wake());
       return from;
     }
     if (doubtful.length === 0) return end;

@@ -15,8 +15,7 @@ export interface UndoKind<Entry extends UndoEntry> {
   apply(context: RequestContext, entry: Entry, validateOnly: boolean): Task<Result<Impact>>;
 }
 
-export const keepMsOf = ({ settings }: Pick<RequestContext, 'metadata' | 'settings'>): number =>
-  settings?.undoKeepMs() ?? 0;
+export const keepMsOf = ({ settings }: Pick<RequestContext, 'settings'>): number => settings?.undoKeepMs() ?? 0;
 
 /** Stores, replaces or gives up entries. Every shard knows the change when this returns. */
 export const changeEntries = (context: RequestContext, step: UndoStep): Task<Result<unknown>> =>

@@ -71,17 +71,13 @@ function decideShare(
 }
 
 /**
- * The records that store an entry, and that give up `alsoGivenUp` and the entries beyond the bounds. A decision may have
+ * The records that store an entry, and that give up the entries beyond the bounds. A decision may have
  * only one record of the namespace, so do not combine them with those of {@link giveUp}.
  */
-export function keepForUndo(
-  catalog: Catalog,
-  entry: UndoEntry,
-  alsoGivenUp: readonly string[] = [],
-): Result<CatalogRecord[]> {
+export function keepForUndo(catalog: Catalog, entry: UndoEntry): Result<CatalogRecord[]> {
   const { documents } = catalog.shared;
   const json = JSON.stringify(entry);
-  const ids = [...new Set([...alsoGivenUp, ...beyondBounds(catalog, entry.id, json.length)])];
+  const ids = beyondBounds(catalog, entry.id, json.length);
   const stored = documents.decide(UNDO_DOCUMENTS, [...ids.map(deletionOf), { key: entry.id, json }]);
   if (!stored.ok) return stored;
   return ok([stored.value, ...releasesOf(catalog, ids)]);
