@@ -8,7 +8,6 @@ import type { Address, Kind, Message, Tree } from './actor.ts';
 const CACHE_ENTRIES_MAX = 16_384;
 
 export interface Placement {
-  readonly kindName: string;
   readonly kind: Kind;
   /** Empty if the name has no key. */
   readonly key: string;
@@ -76,7 +75,7 @@ export class Placements {
     if (kind === undefined) return null;
     const shard = kind.place === undefined ? shardInKey(key) : kind.place(key, this.#shards);
     if (!Number.isInteger(shard) || shard < 0 || shard >= this.#shards) return null;
-    return { kindName, kind, key, shard };
+    return { kind, key, shard };
   }
 
   #registerKinds(kinds: Tree): void {

@@ -20,8 +20,7 @@ export const ask = <To extends Message, Reply extends Answer>(
   to: Address<To> | (() => Address<To>),
   message: Unnumbered<To>,
   deadline: number,
-  retryMs?: number,
-): Task<Reply | Refused> => wait((resume) => void actor.ask<To, Reply>(to, message, resume, deadline, retryMs));
+): Task<Reply | Refused> => wait((resume) => void actor.ask<To, Reply>(to, message, resume, deadline));
 
 /** Returns the task's error if it is an `expected` one. Any other exception crashes the actor. */
 export function* catching<T, Failure>(expected: new (...args: never[]) => Failure, task: Task<T>): Task<T | Failure> {

@@ -81,8 +81,8 @@ export class MetadataCopy {
     const place = this.#partitions.get(partition);
     const topic = place === undefined ? undefined : this.stored(place.topic);
     if (place === undefined || topic === undefined) return undefined;
-    const { id: topicId, name: topicName, settings } = topic;
-    return { type: 'configure', topic: topicId, topicName, partition: place.index, settings };
+    const { id: topicId, settings } = topic;
+    return { type: 'configure', topic: topicId, partition: place.index, settings };
   }
 
   /** True if the catalog may have allocated this id since its last update. */

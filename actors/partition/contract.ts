@@ -272,7 +272,6 @@ export type PartitionConfiguration =
   | {
       readonly type: 'configure';
       readonly topic: TopicId;
-      readonly topicName: string;
       readonly partition: PartitionIndex;
       readonly settings: TopicSettings;
     }

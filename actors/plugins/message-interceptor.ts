@@ -89,7 +89,7 @@ export class MessageInterceptor {
   #send(topic: TopicId, group: Group): void {
     const { plugins, context, crc32c } = this.#tools;
     this.#open.delete(topic);
-    const ready = this.#order.enter([topic]);
+    const ready = this.#order.enter(topic);
     const finish = (outcome: PluginOutcome<Rejection[]>): void => ready(() => this.#finish(topic, group, outcome));
     if (group.call === null) {
       finish({ result: ok([]) });

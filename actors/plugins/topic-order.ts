@@ -1,8 +1,8 @@
 /** Resumes intercepted publishes in arrival order per topic, so that a slow plugin delays no other topic. */
+import { appendTo } from '../../src/model/collections.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 
 interface Entry {
-  readonly topics: readonly TopicId[];
   resume: (() => void) | null;
 }
 
@@ -13,35 +13,16 @@ export class TopicOrder {
     return this.#queues.size === 0;
   }
 
-  has(topic: TopicId): boolean {
-    return this.#queues.has(topic);
-  }
-
-  /** Queues a publish. Call the result when it is ready; `resume` runs once all earlier ones of its topics have. */
-  enter(topics: readonly TopicId[]): (resume: () => void) => void {
-    const entry: Entry = { topics: [...new Set(topics)], resume: null };
-    for (const topic of entry.topics) {
-      const queue = this.#queues.get(topic);
-      if (queue === undefined) this.#queues.set(topic, [entry]);
-      else queue.push(entry);
-    }
+  /** Queues a publish. Call the result when it is ready; `resume` runs once all earlier ones of its topic have. */
+  enter(topic: TopicId): (resume: () => void) => void {
+    const entry: Entry = { resume: null };
+    appendTo(this.#queues, topic, entry);
     return (resume) => {
       entry.resume = resume;
-      this.#advance(entry);
+      const queue = this.#queues.get(topic) as Entry[];
+      if (queue[0] !== entry) return;
+      for (; queue[0]?.resume; queue.shift()) queue[0].resume();
+      if (queue.length === 0) this.#queues.delete(topic);
     };
-  }
-
-  #advance(first: Entry): void {
-    const candidates = [first];
-    for (const entry of candidates) {
-      if (entry.resume === null || entry.topics.some((topic) => this.#queues.get(topic)?.[0] !== entry)) continue;
-      entry.resume();
-      for (const topic of entry.topics) {
-        const queue = this.#queues.get(topic) as Entry[];
-        queue.shift();
-        if (queue[0] === undefined) this.#queues.delete(topic);
-        else candidates.push(queue[0]);
-      }
-    }
   }
 }

@@ -28,18 +28,11 @@ export interface DataFolder {
   /** Absolute path. */
   readonly path: string;
   readonly identity: FolderIdentity;
-  /** True if this call initialized the directory. */
-  readonly fresh: boolean;
   /** A 31-bit number that increases each time the directory is opened, even if the clock was set back. */
   readonly opening: number;
   /** Resolves if this process loses its lock on the directory. The node must then stop. */
   readonly lost: Promise<Error>;
   release(): Promise<void>;
-}
-/** The expected owner. Without `clusterId`, any cluster matches and a new directory gets a random id. */
-export interface FolderOwner {
-  readonly nodeId: number;
-  readonly clusterId?: string;
 }
 
 export type FolderRefusal =
@@ -94,7 +87,7 @@ const FILE_MODE = 0o640;
  */
 export async function openFolder(
   path: string,
-  owner: FolderOwner,
+  { nodeId }: Pick<FolderIdentity, 'nodeId'>,
   ports: { readonly clock: Clock; readonly random: Random },
   fence?: WriteFence,
 ): Promise<DataFolder> {
@@ -106,8 +99,8 @@ export async function openFolder(
   const lock = await lockFolder(full, ports, fence);
   try {
     const found = readIdentity(full);
-    if (found !== null) checkIdentity(full, found, owner);
-    const identity = found ?? createIdentity(full, owner, ports);
+    if (found !== null) checkOwner(full, found, nodeId);
+    const identity = found ?? createIdentity(full, nodeId, ports);
     const opening = numberOpening(full, ports.clock);
     const lost = lock.lost.then(
       () =>
@@ -116,7 +109,7 @@ export async function openFolder(
           `lost the lease on ${full}: another node took the folder over, or its lease file was deleted`,
         ),
     );
-    return { path: full, identity, fresh: found === null, opening, lost, release: () => lock.release() };
+    return { path: full, identity, opening, lost, release: () => lock.release() };
   } catch (error) {
     await lock.release();
     throw error;
@@ -233,29 +226,24 @@ function newerFormat(folder: string, format: number): FolderError {
   );
 }
 
-function checkIdentity(folder: string, found: FolderIdentity, owner: FolderOwner): void {
-  if (found.nodeId !== owner.nodeId)
+function checkOwner(folder: string, found: FolderIdentity, nodeId: number): void {
+  if (found.nodeId !== nodeId)
     throw new FolderError(
       'OTHER_NODE',
-      `${folder} belongs to node ${found.nodeId}, but this is node ${owner.nodeId}. Use this node's own folder.`,
-    );
-  if (owner.clusterId !== undefined && found.clusterId !== owner.clusterId)
-    throw new FolderError(
-      'OTHER_CLUSTER',
-      `${folder} belongs to cluster ${found.clusterId}, but this node is in cluster ${owner.clusterId}. Use this node's own folder.`,
+      `${folder} belongs to node ${found.nodeId}, but this is node ${nodeId}. Use this node's own folder.`,
     );
 }
 
 /** Writes node.json durably, before any data is stored under this identity. */
 function createIdentity(
   folder: string,
-  owner: FolderOwner,
+  nodeId: number,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): FolderIdentity {
   const identity: FolderIdentity = {
     format: FOLDER_FORMAT,
-    clusterId: owner.clusterId ?? Buffer.from(random.bytes(16)).toString('base64url'),
-    nodeId: owner.nodeId,
+    clusterId: Buffer.from(random.bytes(16)).toString('base64url'),
+    nodeId,
     created: new Date(clock.now()).toISOString(),
   };
   replaceFileDurably(folder, IDENTITY_FILE, checkedText({ ...identity }, crc32));

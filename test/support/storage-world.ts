@@ -233,7 +233,7 @@ export class StorageWorld {
       const known = message as { type: string; partition?: PartitionId };
       if (known.type !== 'subscribePartition') return;
       const settings = this.ownSettings.get(known.partition ?? -1) ?? this.settings;
-      const configure = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };
+      const configure = { type: 'configure', topic: id(1), partition: id(0), settings };
       context.reply(from, this.gone.has(known.partition ?? -1) ? { type: 'gone' } : configure);
     };
     return { receive };
@@ -305,7 +305,7 @@ export class StorageWorld {
 
   /** Sends new topic settings to a partition. */
   configure(to: number, settings: TopicSettings): void {
-    const change = { type: 'configure', topic: id(1), topicName: 't', partition: id(0), settings };
+    const change = { type: 'configure', topic: id(1), partition: id(0), settings };
     const address: Address = { node: NODE, name: `partition/${to}`, incarnation: 0 };
     if (this.#client?.send(address, change) !== 'sent') throw new Error('the mailbox is full');
     this.run(1);

@@ -24,9 +24,8 @@ export interface ComparisonRules {
 }
 
 export interface Comparison {
-  /** The number of equal records, and the offset after the last of them; null if there is none. */
+  /** The number of equal records. */
   readonly records: number;
-  readonly matchedTo: number | null;
   readonly difference: { readonly offset: number; readonly message: string } | null;
 }
 
@@ -80,17 +79,15 @@ export function* compareLogs(localLog: ComparedLog, sourceLog: ComparedLog, rule
   const [local, source] = [new Cursor(localLog, rules), new Cursor(sourceLog, rules)];
   const unmatched = new Map<number, { readonly offset: number; readonly message: string }>();
   let records = 0;
-  let matchedTo: number | null = null;
   for (;;) {
     const ours = yield* local.peek(source.begin);
     const theirs = yield* source.peek(local.begin);
     if (theirs === null && (ours === null || rules.isPromoted)) break;
     if (ours !== null && ours.offset === theirs?.offset) {
       if (ours.checksum !== theirs.checksum || ours.next !== theirs.next)
-        return { records, matchedTo, difference: { offset: ours.offset, message: 'the records differ' } };
+        return { records, difference: { offset: ours.offset, message: 'the records differ' } };
       unmatched.delete(ours.key ?? -1);
       records += ours.count;
-      matchedTo = ours.next;
       local.take();
       source.take();
       continue;
@@ -103,12 +100,12 @@ export function* compareLogs(localLog: ComparedLog, sourceLog: ComparedLog, rule
     unmatched.delete(key ?? -1);
     if (offset < other.begin || rules.isErased) continue;
     const difference = { offset, message: `only ${side.name} has the record` };
-    if (rules.digestRecords === null) return { records, matchedTo, difference };
+    if (rules.digestRecords === null) return { records, difference };
     if (key !== undefined && !isTombstone && unmatched.size < UNMATCHED_KEYS_MAX) unmatched.set(key, difference);
   }
   for (const side of [local, source]) if (unmatched.size > 0) yield* dropSuperseded(side, unmatched);
   const [difference = null] = unmatched.values();
-  return { records, matchedTo, difference };
+  return { records, difference };
 }
 
 /**

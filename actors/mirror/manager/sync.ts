@@ -185,11 +185,11 @@ export class MirrorSync {
   }
 
   /** Runs a step and keeps what it finds. Returns its failure, if any. */
-  *#step(name: string, cause: MirrorCause, task: Task<Partial<Findings>>, topic?: string): Task<MirrorError | null> {
+  *#step(name: string, cause: MirrorCause, task: Task<Partial<Findings>>): Task<MirrorError | null> {
     const source = this.#source;
     const outcome = yield* attempt(task);
     const isFailure = outcome instanceof MirrorError;
-    const found = isFailure ? { problems: [{ cause, message: outcome.message, ...(topic && { topic }) }] } : outcome;
+    const found = isFailure ? { problems: [{ cause, message: outcome.message }] } : outcome;
     if (source === this.#source) this.#keep(name, found);
     return isFailure ? outcome : null;
   }

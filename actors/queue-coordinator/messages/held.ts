@@ -67,10 +67,10 @@ export function countParkedResults(queue: Queue, state: 'completed' | 'cancelled
 }
 
 /** A message of which nothing is known but its state. */
-export function plainlyHeld(message: PublishedMessage, state: MessageState, position = -1): HeldMessage {
+export function plainlyHeld(message: PublishedMessage, state: MessageState): HeldMessage {
   const { topic, partition, offset, timestamp, key, value, headers } = message;
   const untried = { attempts: 0, until: 0, error: '', history: '' };
-  return { topic, partition, offset, timestamp, key, value, headers, position, state, ...untried };
+  return { topic, partition, offset, timestamp, key, value, headers, position: -1, state, ...untried };
 }
 
 type Facts = Omit<HeldMessage, keyof PublishedMessage | 'run'> & { readonly report?: Uint8Array | null };

@@ -162,7 +162,7 @@ test('an unknown partition is reported as deleted, after a delay if its topic ma
   t.is(asker.heard.length, before, 'it waits');
   const later = asker.ask('catalog', create('later', { partitions: 1 }))?.topic as Topic;
   t.is(later.partitions[0], ((topic.partitions[1] ?? 0) + 1) as never);
-  t.is(asker.heard.find((message) => message.topicName === 'later')?.type, 'configure');
+  t.is(asker.heard.find((message) => message.topic === later.id)?.type, 'configure');
   asker.ask('metadata-cache/0', { type: 'subscribePartition', partition: 1_000 });
   world.advance(4_000);
   t.is(asker.heard.filter(({ type }) => type === 'gone').length, 1);

@@ -44,13 +44,12 @@ function compare(
   return outcome as Comparison;
 }
 
-test('the first difference is reported, with the end of what the logs share', (t) => {
+test('the first difference is reported, with the number of records that the logs share', (t) => {
   t.deepEqual(compare(['a=1', null, 'b=2'], ['a=1', null, 'b=2', 'c=3']), {
     records: 2,
-    matchedTo: 3,
     difference: null,
   });
-  t.like(compare(['a=1', 'b=2'], ['a=1', 'b=3']), { matchedTo: 1, difference: { offset: 1 } });
+  t.like(compare(['a=1', 'b=2'], ['a=1', 'b=3']), { records: 1, difference: { offset: 1 } });
   t.like(compare(['a=1', null], ['a=1', 'b=2']), { difference: { message: 'only there has the record' } });
   t.like(compare(['a=1', 'b=2'], ['a=1', null]), { difference: { message: 'only here has the record' } });
   t.is(compare(['a=1', 'b=2'], ['a=1', null], { isPromoted: true }).difference, null);

@@ -103,16 +103,14 @@ test('the failure log bounds the lines of each handler, and keeps the frames beh
 });
 
 test('publishes resume once and in order per topic, whatever order they become ready in', (t) => {
-  const publish = fc.record({ topics: fc.array(fc.nat(3), { minLength: 1, maxLength: 3 }), readyAt: fc.nat() });
+  const publish = fc.record({ topic: fc.nat(3), readyAt: fc.nat() });
   const property = fc.property(fc.array(publish), (publishes) => {
     const order = new TopicOrder();
-    const entries = publishes.map((one) => ({ ...one, ready: order.enter(one.topics as TopicId[]) }));
+    const entries = publishes.map((one) => ({ ...one, ready: order.enter(one.topic as TopicId) }));
     const resumed: typeof entries = [];
     for (const entry of entries.toSorted((a, b) => a.readyAt - b.readyAt)) entry.ready(() => resumed.push(entry));
     const byTopic = (all: typeof entries) =>
-      [0, 1, 2, 3].map((topic) =>
-        all.filter(({ topics }) => topics.includes(topic)).map((one) => entries.indexOf(one)),
-      );
+      [0, 1, 2, 3].map((topic) => all.filter((one) => one.topic === topic).map((one) => entries.indexOf(one)));
     t.deepEqual(byTopic(resumed), byTopic(entries));
     t.true(order.idle);
   });

@@ -1,4 +1,5 @@
 /** The data directory's identity and format checks, and its lock between processes on one host. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import fs, { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -11,6 +12,7 @@ import { type DataFolder, FolderError, openFolder } from '../../../../runtime/di
 import { lockHolder, takeLock } from '../../../../runtime/disk/lock.ts';
 import { NodeClock } from '../../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../../runtime/platform/random.ts';
+import { FOLDER_FORMAT } from '../../../../src/model/features.ts';
 import { sized } from '../../../support/long.ts';
 import { needs } from '../../../support/optional.ts';
 
@@ -24,9 +26,8 @@ function temporary(t: ExecutionContext): string {
   return folder;
 }
 
-function refusal(folder: string, nodeId = 1, clusterId?: string): Promise<FolderError> {
-  const owner = clusterId === undefined ? { nodeId } : { nodeId, clusterId };
-  return openFolder(folder, owner, world).then(
+function refusal(folder: string, nodeId = 1): Promise<FolderError> {
+  return openFolder(folder, { nodeId }, world).then(
     () => Promise.reject(new Error('was not refused')),
     (error: unknown) => {
       if (error instanceof FolderError) return error;
@@ -46,12 +47,10 @@ async function holder(t: ExecutionContext, folder: string): Promise<{ child: Chi
 test('a new folder keeps its identity when reopened', async (t) => {
   const folder = join(temporary(t), 'deep', 'data');
   const first = await openFolder(folder, { nodeId: 3 }, world);
-  t.true(first.fresh);
   t.is(first.identity.nodeId, 3);
-  t.is(first.identity.format, 1);
+  t.is(first.identity.format, FOLDER_FORMAT);
   await first.release();
-  const again = await openFolder(folder, { nodeId: 3, clusterId: first.identity.clusterId }, world);
-  t.false(again.fresh);
+  const again = await openFolder(folder, { nodeId: 3 }, world);
   t.deepEqual(again.identity, first.identity);
   await again.release();
 });
@@ -72,13 +71,12 @@ test('the opening number increases even if the clock is set back or its file is 
   t.is(await open(2100), 2 ** 31 - 1);
 });
 
-test('a newer format, another node, another cluster and a corrupt node.json have distinct error codes', async (t) => {
+test('a newer format, another node and a corrupt node.json have distinct error codes', async (t) => {
   const folder = temporary(t);
   const path = join(folder, 'node.json');
-  await (await openFolder(folder, { nodeId: 1, clusterId: 'c' }, world)).release();
+  await (await openFolder(folder, { nodeId: 1 }, world)).release();
   const text = readFileSync(path, 'utf8');
   t.is((await refusal(folder, 2)).code, 'OTHER_NODE');
-  t.is((await refusal(folder, 1, 'd')).code, 'OTHER_CLUSTER');
   writeFileSync(path, JSON.stringify({ format: 99, anything: true }));
   t.is((await refusal(folder)).code, 'NEWER_FORMAT');
   for (const broken of ['', '{', 'null', '[]', '{"format":0}', '{"format":1,"clusterId":"","nodeId":1,"created":""}']) {
