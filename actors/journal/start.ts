@@ -2,6 +2,7 @@
  * Journal startup. Scans this shard's files and any written with a different shard count, validates them, truncates
  * torn tails and makes the remaining data durable.
  */
+
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskFile } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/core/log/format/paths.ts';
@@ -11,6 +12,7 @@ import {
   type FileReport,
   writtenSinceLoss,
 } from '../../src/core/log/journal/scan.ts';
+import { groupBy } from '../../src/model/collections.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
@@ -117,11 +119,9 @@ class Start {
   }
 
   #validate(): void {
-    const series = new Map<string, FileReport[]>();
-    for (const report of this.#reports) {
-      const key = report.groups.length === 0 ? `empty ${report.name}` : `${report.shards}/${report.shard}`;
-      series.set(key, [...(series.get(key) ?? []), report]);
-    }
+    const series = groupBy(this.#reports, ({ groups, name, shards, shard }) =>
+      groups.length === 0 ? `empty ${name}` : `${shards}/${shard}`,
+    );
     const verdicts = [...series.values()].flatMap((files) => classifyFiles(files));
     verdicts.sort((a, b) => a.file.sequence - b.file.sequence || (a.file.name < b.file.name ? -1 : 1));
     this.#repair(verdicts, 0, this.#result(verdicts));

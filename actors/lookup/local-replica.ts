@@ -9,13 +9,13 @@ import { type KeyEntries, keyEntries } from '../../src/core/log/search/key-entri
 import { type ByteRange, isKeyIndexFile, type KeyRun } from '../../src/core/log/search/key-run.ts';
 import { type Matches, type SearchInput, searchBatches } from '../../src/core/log/search/search-batches.ts';
 import { readCrc, readNextOffset } from '../../src/model/batch.ts';
-import { type Fault, fault, ok } from '../../src/model/faults.ts';
+import { fault, ok } from '../../src/model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Decompress } from '../../src/model/record.ts';
 import type { BrokerClient, PartitionReply } from '../delivery/broker-client.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
-import { type Task, wait } from '../messaging/task.ts';
+import { type Task, TaskFailure, wait } from '../messaging/task.ts';
 import {
   type LogBounds,
   type PartitionRequest,
@@ -37,14 +37,7 @@ const AS_IS: Decompress = (_codec, bytes) => ok(bytes);
 const isSmall = (batches: Uint8Array): boolean => batches.length <= INLINE_BYTES_MAX && !hasCompressedBatch(batches);
 
 /** Ends a search or an index update with an expected failure. */
-export class LookupFailure extends Error {
-  readonly fault: Fault;
-
-  constructor(fault: Fault) {
-    super(fault.message);
-    this.fault = fault;
-  }
-}
+export class LookupFailure extends TaskFailure {}
 
 export class LocalReplica {
   readonly log: PartitionId;

@@ -5,6 +5,7 @@
 
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Answer, Asker, Refused, Unnumbered } from '../../runtime/ask.ts';
+import type { Fault } from '../../src/model/faults.ts';
 
 type Step<T = unknown> = (resume: (value: T) => void) => void;
 export type Task<T = void> = Generator<Step, T, unknown>;
@@ -21,6 +22,16 @@ export const ask = <To extends Message, Reply extends Answer>(
   message: Unnumbered<To>,
   deadline: number,
 ): Task<Reply | Refused> => wait((resume) => void actor.ask<To, Reply>(to, message, resume, deadline));
+
+/** Ends a task with an expected failure. Each kind of task has its own subclass, and catches only that. */
+export abstract class TaskFailure extends Error {
+  readonly fault: Fault;
+
+  constructor(fault: Fault) {
+    super(fault.message);
+    this.fault = fault;
+  }
+}
 
 /** Returns the task's error if it is an `expected` one. Any other exception crashes the actor. */
 export function* catching<T, Failure>(expected: new (...args: never[]) => Failure, task: Task<T>): Task<T | Failure> {

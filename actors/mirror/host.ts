@@ -7,7 +7,7 @@ import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { ScramMechanism } from '../../src/model/access.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { fault } from '../../src/model/faults.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
@@ -21,7 +21,7 @@ import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
-import { catching, runTask, type Task, wait } from '../messaging/task.ts';
+import { catching, runTask, type Task, TaskFailure, wait } from '../messaging/task.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { CoordinatorRecord, Engine, QueueCoordinatorInit } from '../queue-coordinator/engine.ts';
@@ -57,14 +57,7 @@ export interface MirrorTools {
 }
 
 /** An expected failure of a task. */
-export class MirrorError extends Error {
-  readonly fault: Fault;
-
-  constructor(reason: Fault) {
-    super(reason.message);
-    this.fault = reason;
-  }
-}
+export class MirrorError extends TaskFailure {}
 
 export const refusal = (message: string, hint: string): MirrorError =>
   new MirrorError({ ...fault('INVALID_REQUEST', message), hint });

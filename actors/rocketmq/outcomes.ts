@@ -1,6 +1,6 @@
 /** Runs the tasks of RocketMQ requests. The outcome of each is its result or a RocketmqError. */
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
-import { gather } from '../messaging/gather.ts';
+import { gatherEach } from '../messaging/gather.ts';
 import { catching, runTask, type Task, wait } from '../messaging/task.ts';
 
 /** Returns the task's error instead of throwing it. */
@@ -11,10 +11,7 @@ export const run = <T>(task: Task<T>, done?: (outcome: T | RocketmqError) => voi
 
 /** Runs tasks concurrently, and returns the outcome of each. */
 export function allSettled<T>(tasks: readonly Task<T>[]): Task<readonly (T | RocketmqError)[]> {
-  return wait((resume) => {
-    const settle = gather(tasks.length, resume);
-    for (const [index, task] of tasks.entries()) run(task, (outcome) => settle(index, outcome));
-  });
+  return wait((resume) => gatherEach<Task<T>, T | RocketmqError>(tasks, run, resume));
 }
 
 /** Like {@link allSettled}, but throws the first error once all tasks have ended. */

@@ -14,7 +14,7 @@ import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/s
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { gather } from '../../messaging/gather.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
-import { catching, runTask, type Task, wait } from '../../messaging/task.ts';
+import { catching, runTask, type Task, TaskFailure, wait } from '../../messaging/task.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
 import type { Queues } from '../roles.ts';
@@ -40,14 +40,7 @@ export const partitionsOfQueue = ({ state, client }: Queues, queue: Queue): Topi
     .flatMap(partitionsOf);
 
 /** Ends a task with an expected failure. */
-export class Refusal extends Error {
-  readonly fault: Fault;
-
-  constructor(reason: Fault) {
-    super(reason.message);
-    this.fault = reason;
-  }
-}
+export class Refusal extends TaskFailure {}
 
 export function refuseIf(reason: Fault | null | undefined): void {
   if (reason) throw new Refusal(reason);

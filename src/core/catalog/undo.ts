@@ -1,4 +1,5 @@
 /** Decides the catalog records that store and give up the entries of what can be undone. */
+import { appendTo } from '../../model/collections.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { MIB } from '../../model/limits.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
@@ -111,12 +112,8 @@ function beyondBounds({ shared: { documents } }: Catalog, id: string, chars: num
   const isBeyond = (): boolean => count > UNDO_ENTRIES_MAX || size > ENTRIES_CHARS_MAX;
   if (!isBeyond()) return [];
   const idsByUser = new Map<string | undefined, string[]>();
-  for (const entry of entries.values()) {
-    if (entry.isApplying || entry.id === id) continue;
-    const ids = idsByUser.get(entry.user);
-    if (ids === undefined) idsByUser.set(entry.user, [entry.id]);
-    else ids.push(entry.id);
-  }
+  for (const entry of entries.values())
+    if (!entry.isApplying && entry.id !== id) appendTo(idsByUser, entry.user, entry.id);
   const given: string[] = [];
   while (isBeyond()) {
     const oldest = [...idsByUser.values()].reduce((most, ids) => (ids.length > most.length ? ids : most), []).shift();
