@@ -2,9 +2,11 @@
  * Decides, as a record is routed, whether it becomes a job, replaces one, waits behind one, or is dropped because its id is
  * in use. An id that is not in the queue's table needs no lookup. For the others, routing waits.
  */
+
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { indexIn, type Span } from '../../../src/core/delivery/record-cache.ts';
+import { assert } from '../../../src/model/assert.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import {
@@ -270,6 +272,7 @@ export class JobIntake implements Screen {
   }
 
   admit(queue: Queue, message: StoredMessage): EnqueueOptions | null {
+    assert(queue.isExtended, 'a record must be screened before it is admitted');
     const intake = this.#intakeOf(queue);
     const { log, logOffset, headers } = message;
     const verdict = intake.verdicts?.get(message);
@@ -286,7 +289,7 @@ export class JobIntake implements Screen {
       return null;
     }
     if (idHash !== 0) intake.ids.add(idHash, logOffset);
-    return queue.isExtended ? { idHash, delayMs: delayOf(message), dueAt: dateOf(message), behind: verdict } : {};
+    return { idHash, delayMs: delayOf(message), dueAt: dateOf(message), behind: verdict };
   }
 
   reset(): void {

@@ -92,11 +92,6 @@ export class Duplicates {
     own.from = Math.max(own.from, from);
   }
 
-  /** Makes everything a change again. Call when a queue begins to log its duplicates, because it has discarded the earlier changes. */
-  markUnlogged(): void {
-    for (const own of this.#logs.values()) own.unlogged = [...own.tokens];
-  }
-
   *takeChanges(): Generator<DuplicatesChange> {
     for (const [log, own] of this.#logs) {
       if (own.unlogged !== null) yield* inRecords(log, own.from, own.unlogged);

@@ -420,8 +420,7 @@ export class QueueState {
       if (!this.has(queue) || !(queue.changed || queue.window.hasChanges)) continue;
       if (queue.isExtensionStale) yield extensionOf(queue);
       queue.isExtensionStale = false;
-      for (const change of queue.duplicates?.takeChanges() ?? [])
-        if (queue.isExtended) yield { type: 'duplicates', id: queue.id, ...change };
+      for (const change of queue.duplicates?.takeChanges() ?? []) yield { type: 'duplicates', id: queue.id, ...change };
       for (const change of queue.window.takeChanges()) yield { type: 'window', id: queue.id, ...change };
       if ((queue.changed || queue.isSummaryStale) && queue.remains === undefined) yield summaryOf(queue);
       queue.changed = false;

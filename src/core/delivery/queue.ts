@@ -743,7 +743,6 @@ export class Queue {
   extend(): void {
     if (this.isExtended) return;
     this.isExtended = true;
-    this.duplicates?.markUnlogged();
     this.noteExtension();
   }
 

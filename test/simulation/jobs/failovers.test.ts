@@ -5,7 +5,6 @@
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
 import { Tenure } from '../../../actors/scheduler/tenure.ts';
-import { Queue } from '../../../src/core/delivery/queue.ts';
 import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { shortCrc32c } from '../../../src/model/crc.ts';
 import { id } from '../../../src/model/ids.ts';
@@ -167,29 +166,3 @@ for (const action of ['ack', 'reject', 'cancel'] as const)
     yield* broker.call(addition(['a3'], 0));
     t.deepEqual(yield* unfinished('a'), ['a3']);
   });
-
-simulated(
-  'a successor confirms the jobs of a queue that began before it could log its duplicates',
-  function* (t, fixture) {
-    const { cluster, broker, topic } = fixture;
-    function* add(name: string): Task {
-      yield* broker.send([{ ...contentOf({ id: name, token: name }), topic: topic.id, partition: id(0) }]);
-      yield* cluster.sleep(2_000);
-    }
-    const { extend } = Queue.prototype;
-    t.teardown(() => Object.assign(Queue.prototype, { extend }));
-    Queue.prototype.extend = () => {};
-    yield* add('a');
-    Object.assign(Queue.prototype, { extend });
-    for (const name of ['b', 'c']) yield* add(name);
-    fixture.crashCoordinators();
-    const request = {
-      call: 'confirmJobs',
-      queue,
-      topic: topic.id,
-      partition: id<never>(0),
-      offsets: [id<never>(2)],
-    } as const;
-    t.like(yield* broker.call(request), { added: [true] });
-  },
-);
