@@ -45,22 +45,13 @@ export interface Queue {
   readonly filesPerCore: number;
 }
 
-/**
- * The files of all stages share one queue, so that those which wait overlap those which compute. Simulations run at a
- * low priority and use only the time that the others leave, so they get places of their own in a mixed queue.
- */
+/** The files of all stages share one queue, so that those which wait overlap those which compute. */
 export function queuesOf(all: readonly string[]): Queue[] {
   const { files = [], slowClusters = [] } = Object.groupBy(all, (file) =>
     file.startsWith(SLOW_CLUSTERS) ? 'slowClusters' : 'files',
   );
-  const stages = STAGES.filter((stage) => files.some((file) => stageOf(file) === stage));
-  const mostPerCore = (isSimulation: boolean): number =>
-    Math.max(
-      0,
-      ...stages.filter(({ name }) => (name === 'simulation') === isSimulation).map((stage) => stage.filesPerCore),
-    );
   return [
-    { files, filesPerCore: mostPerCore(false) + mostPerCore(true) },
+    { files, filesPerCore: Math.max(...files.map((file) => stageOf(file)?.filesPerCore ?? 1)) },
     { files: slowClusters, filesPerCore: CLUSTERS_PER_CORE },
   ].filter((queue) => queue.files.length > 0);
 }

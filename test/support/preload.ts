@@ -1,6 +1,5 @@
 /** Runs in every test process before its file. Loading modules is most of the cost of a small test file. */
 import { appendFileSync, readFileSync } from 'node:fs';
-import { getPriority, setPriority } from 'node:os';
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { registerCompletionHandler } from 'ava';
@@ -13,9 +12,6 @@ installModuleResolver();
 
 const file = relative('.', fileURLToPath(test.meta.file));
 setTestFile(file);
-
-// A simulation has its own clock, so it can give way to the tests that run in real time.
-if (/^test.simulation./.test(file)) setPriority(Math.min(19, getPriority() + 7));
 
 // AVA runs no hook of a file without a matching test, so a node that the file started on import would keep it alive.
 if (process.env.AVA_SELECTS_TESTS) registerCompletionHandler(() => process.exit());

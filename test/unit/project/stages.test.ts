@@ -78,12 +78,12 @@ test('a subject runs in its stage, and a failure sets the exit code', (t) => {
   t.regex(failed.stderr, /unit +FAILED/);
 });
 
-test('stages share one queue, in which simulations get places of their own', (t) => {
+test('stages share one queue, except for the slow tests of clusters', (t) => {
   const perCore = (...folders: string[]) =>
     queuesOf(folders.map((folder) => `test/${folder}/a.test.ts`)).map(({ filesPerCore }) => filesPerCore);
   t.deepEqual(perCore('cluster'), [0.5]);
   t.deepEqual(perCore('simulation'), [1]);
-  t.deepEqual(perCore('cluster', 'node', 'external', 'simulation'), [3]);
+  t.deepEqual(perCore('cluster', 'node', 'external', 'simulation'), [2]);
   t.deepEqual(perCore('slow', 'slow/cluster'), [1, 0.5]);
 });
 

@@ -1,3 +1,4 @@
+/** createTopic: creates a topic, and responds once every shard can use it. */
 import { define } from '../call.ts';
 import { partitionCount, topic, topicName } from '../common-shapes.ts';
 import { optional, topicSettings } from '../shape.ts';

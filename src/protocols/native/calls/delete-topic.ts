@@ -1,3 +1,4 @@
+/** deleteTopic: deletes a topic and its records. */
 import { define } from '../call.ts';
 import { topic, topicName } from '../common-shapes.ts';
 import { optional } from '../shape.ts';

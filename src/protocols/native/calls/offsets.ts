@@ -1,3 +1,4 @@
+/** offsets: looks up a partition's start offset, end offset, or the offset of a timestamp. */
 import type { Offset } from '../../../model/ids.ts';
 import type { OffsetsRequest } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
