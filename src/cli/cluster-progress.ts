@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import type { Admin } from '../client/admin.ts';
 import type { ClusterStatus, MoveStatus } from '../requests/cluster.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from './client.ts';
-import { type CommandContext, globalsOf, print } from './command.ts';
+import { type CommandContext, printResult } from './command.ts';
 import { CommandError, EXIT } from './exit.ts';
 import { bar, Progress, table } from './output.ts';
 
@@ -32,7 +32,7 @@ export function runOperation(invoked: Command, context: CommandContext, operatio
     await operation.start(admin, limits);
     if (wait) await follow(context, () => admin.describeCluster(limits), operation.pending);
     const message = wait ? await operation.finish(admin, limits) : STARTED;
-    print(context, globalsOf(invoked, context).json, { completed: wait, message }, () => message);
+    printResult(context, invoked, { completed: wait, message }, () => message);
   });
 }
 

@@ -41,6 +41,10 @@ export function print({ console }: CommandContext, json: boolean, value: unknown
   if (!json && console.errors.isTTY) for (const file of filesCitedIn(shown)) console.errors.write(`Manual: ${file}\n`);
 }
 
+/** Like {@link print}, in the format that the command's `--json` selects. */
+export const printResult = (context: CommandContext, self: Command, value: unknown, text: () => string): void =>
+  print(context, globalsOf(self, context).json, value, text);
+
 /** Commander argument parser for repeatable options. */
 export const collect = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 

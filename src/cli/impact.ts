@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import type { Impact } from '../model/impact.ts';
 import { impactLines, undoLines } from '../model/impact-text.ts';
-import { type CommandContext, globalsOf, print } from './command.ts';
+import { type CommandContext, printResult } from './command.ts';
 
 export interface DryRunOption {
   readonly dryRun?: boolean;
@@ -29,7 +29,7 @@ export function printOutcome(context: CommandContext, invoked: Command, outcome:
   const { result, json, done, planned, impact } = outcome;
   const { dryRun = false } = invoked.opts<DryRunOption>();
   const lines = (outcome.isSelfExplanatory ? undoLines(impact) : impactLines(impact)).map((line) => `  ${line}`);
-  print(context, globalsOf(invoked, context).json, json ?? { ...result, impact, ...(dryRun && { dryRun }) }, () =>
+  printResult(context, invoked, json ?? { ...result, impact, ...(dryRun && { dryRun }) }, () =>
     (dryRun ? [planned, ...lines, 'Nothing was changed: this was a dry run.'] : [done, ...lines]).join('\n'),
   );
 }

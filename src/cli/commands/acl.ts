@@ -5,7 +5,7 @@ import type { DelegationSelection } from '../../client/access.ts';
 import { removeRules } from '../../client/operations/access.ts';
 import { ACTIONS, type AclRule, patternOf, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
 import { DELEGATION_TYPES } from '../../model/delegations.ts';
-import { accessAction } from '../access-action.ts';
+import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { delegationTable } from '../delegations.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -69,10 +69,11 @@ const ruleTable = (rules: readonly AclRule[]): string =>
   );
 
 function add(context: CommandContext, effect: AclRule['effect'], summary: string): Command {
-  return accessAction(context, ruleCommand(effect, summary), (self) => {
-    const rules = rulesOf(self, effect);
-    return async (access, limits) => {
-      await access.addRules(rules, limits);
+  const target = ruleCommand(effect, summary);
+  return clientAction(context, target, () => {
+    const rules = rulesOf(target, effect);
+    return async (client, limits) => {
+      await client.access().addRules(rules, limits);
       return [rules, ruleTable(rules)];
     };
   });
@@ -99,11 +100,11 @@ function list(context: CommandContext): Command {
   const target = command('list', 'List all rules, or those that apply to a user.', [
     'callboard acl list billing',
   ]).argument('[user]');
-  return accessAction(context, target, ({ args: [name] }) => async (access, limits) => {
-    const rules = (await access.rules(limits)).filter(
+  return clientAction(context, target, (name?: string) => async (client, limits) => {
+    const rules = (await client.access().rules(limits)).filter(
       ({ user }) => name === undefined || user === name || user === '*',
     );
-    return [rules, rules.length === 0 ? 'No rules.' : ruleTable(rules)];
+    return [rules, ruleTable(rules) || 'No rules.'];
   });
 }
 
@@ -114,10 +115,9 @@ function topic(context: CommandContext): Command {
   ])
     .argument('<name>')
     .addOption(new Option('--mode <mode>', 'set the mode, which binds all users').choices(TOPIC_MODES));
-  return accessAction(context, target, ({ args: [name = ''] }) => async (access, limits) => {
-    const { mode } = target.opts<{ mode?: TopicMode }>();
-    if (mode !== undefined) await access.setTopicMode(name, mode, limits);
-    const found = await access.topic(name, limits);
+  return clientAction(context, target, (name: string, { mode }: { mode?: TopicMode }) => async (client, limits) => {
+    if (mode !== undefined) await client.access().setTopicMode(name, mode, limits);
+    const found = await client.access().topic(name, limits);
     return [
       found,
       `mode       ${found.mode}\nproducers  ${found.producers.join(', ')}\nconsumers  ${found.consumers.join(', ')}`,
@@ -141,8 +141,8 @@ function delegations(context: CommandContext): Command {
     'List the queues, bindings, mappings and delayed messages whose recorded user is missing or refused.',
     ['callboard acl delegations', 'callboard acl delegations invoices --type group'],
   );
-  return accessAction(context, selecting(target), (self) => async (access, limits) => {
-    const found = await access.delegations(selectionOf(self, self.args[0]), limits);
+  return clientAction(context, selecting(target), (name?: string) => async (client, limits) => {
+    const found = await client.access().delegations(selectionOf(target, name), limits);
     return [found, delegationTable(found, 'No objects.')];
   });
 }
@@ -152,9 +152,8 @@ function assign(context: CommandContext): Command {
     'callboard acl assign billing',
     'callboard acl assign billing invoices --type group',
   ]).argument('<user>');
-  return accessAction(context, selecting(target), (self) => async (access, limits) => {
-    const [user = '', name] = self.args;
-    const found = await access.assign(user, selectionOf(self, name), limits);
+  return clientAction(context, selecting(target), (user: string, name?: string) => async (client, limits) => {
+    const found = await client.access().assign(user, selectionOf(target, name), limits);
     if (name !== undefined && found.items.length === 0)
       throw new CommandError(EXIT.refused, `nothing named ${name} takes a user`, 'See "callboard acl delegations".');
     const refused = found.items.filter(({ refusal }) => refusal !== undefined);

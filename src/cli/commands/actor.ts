@@ -20,7 +20,7 @@ import { MIB } from '../../model/limits.ts';
 import { decodeText } from '../../model/text-file.ts';
 import { listText, restoreText, snapshotText } from '../actor-text.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, globalsOf, print, printResult } from '../command.ts';
 import { confirm } from '../confirm.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
@@ -72,7 +72,7 @@ function listCommand(context: CommandContext): Command {
       const page = await withTimedClient(self, context, (client, limits) =>
         client.actors(plugin).list({ ...query, ...limits }),
       );
-      print(context, globalsOf(self, context).json, page, () => listText(page));
+      printResult(context, self, page, () => listText(page));
       if (!page.complete) context.setExitCode(EXIT.failed);
     });
 }
@@ -83,7 +83,7 @@ function stateCommand(context: CommandContext): Command {
       const snapshot = await withTimedClient(self, context, (client, limits) => client.actors(name).state(key, limits));
       if (snapshot === undefined)
         throw new CommandError(EXIT.refused, `${name} has no actor with the key ${JSON.stringify(key)}`);
-      print(context, globalsOf(self, context).json, snapshot, () => snapshotText(snapshot));
+      printResult(context, self, snapshot, () => snapshotText(snapshot));
     },
   );
 }
@@ -102,7 +102,7 @@ function askCommand(context: CommandContext): Command {
       );
       const reply = answer.text();
       const repeated = answer.header(REPLY_REPEATED) !== undefined;
-      print(context, globalsOf(self, context).json, { reply, ...(repeated && { repeated }) }, () => reply ?? '');
+      printResult(context, self, { reply, ...(repeated && { repeated }) }, () => reply ?? '');
     });
 }
 

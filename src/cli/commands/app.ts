@@ -18,7 +18,7 @@ import { impactLines } from '../../model/impact-text.ts';
 import { QUOTAS_MAX } from '../../model/quota.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
@@ -149,7 +149,7 @@ function create(context: CommandContext): Command {
       const body = { name, adopt: self.opts().adopt, ...teamOf(self), ...limitsOf(self) };
       const app = await callAdmin<AppDetails & AppSecrets>(self, context, 'POST', '/apps', body);
       const secrets = app.password === undefined ? `The user ${name} keeps its secrets.` : secretsText(app);
-      print(context, globalsOf(self, context).json, app, () => `Created ${name}.\n\n${detailsText(app)}\n\n${secrets}`);
+      printResult(context, self, app, () => `Created ${name}.\n\n${detailsText(app)}\n\n${secrets}`);
     });
 }
 
@@ -157,7 +157,7 @@ function list(context: CommandContext): Command {
   const self = command('list', 'List the apps with their usage and limits.', ['callboard app list']);
   return self.action(async () => {
     const { items } = await callAdmin<{ items: App[] }>(self, context, 'GET', '/apps', { limit: 2 * QUOTAS_MAX });
-    print(context, globalsOf(self, context).json, items, () => table(items.map(rowOf)) || 'No apps.');
+    printResult(context, self, items, () => table(items.map(rowOf)) || 'No apps.');
   });
 }
 
@@ -167,7 +167,7 @@ function describe(context: CommandContext): Command {
   ]);
   return self.argument('<name>').action(async (name: string) => {
     const app = await callAdmin<AppDetails>(self, context, 'GET', pathOf(name), {});
-    print(context, globalsOf(self, context).json, app, () => detailsText(app));
+    printResult(context, self, app, () => detailsText(app));
   });
 }
 
@@ -205,9 +205,9 @@ const granting =
         if (!dryRun)
           await callAdmin(self, context, isGrant ? 'POST' : 'DELETE', `${pathOf(name)}/grants`, { access, topic });
         const outcome = `${isGrant ? 'Granted' : 'Revoked'} ${access} on ${topic} for ${name}.${isGrant || access === 'produce' ? '' : KEPT_BACKLOGS}`;
-        print(
+        printResult(
           context,
-          globalsOf(self, context).json,
+          self,
           { name, access, topic, ...(dryRun && { covers }) },
           () => listText('It covers:', covers) + (dryRun ? 'Nothing was changed.' : outcome),
         );
@@ -232,9 +232,9 @@ function alter(context: CommandContext): Command {
       };
       if (Object.keys(body).length === 0) throw usage('nothing to change', 'Give a limit, --team or --new-secrets.');
       const secrets = await callAdmin<AppSecrets>(self, context, 'PATCH', pathOf(name), body);
-      print(
+      printResult(
         context,
-        globalsOf(self, context).json,
+        self,
         { name, ...secrets },
         () => `Changed ${name}.${secrets.password === undefined ? '' : `\n${secretsText(secrets)}`}`,
       );
@@ -271,11 +271,8 @@ function remove(context: CommandContext): Command {
       if (isAsked) await confirm(context, `${preview}Delete the app ${name}${data ? ' and all its messages' : ''}?`);
       if (!dryRun) await callAdmin(self, context, 'DELETE', pathOf(name), { data });
       const outcome = `Deleted ${name}${data ? ' with its data.' : '. Its topics and virtual host remain.'}`;
-      print(
-        context,
-        globalsOf(self, context).json,
-        { name, impact, ...(dryRun && { dryRun, affected: others }) },
-        () => (dryRun ? `${preview}Nothing was changed.` : (isAsked ? '' : list) + outcome + indented(lines)),
+      printResult(context, self, { name, impact, ...(dryRun && { dryRun, affected: others }) }, () =>
+        dryRun ? `${preview}Nothing was changed.` : (isAsked ? '' : list) + outcome + indented(lines),
       );
     });
 }

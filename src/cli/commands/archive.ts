@@ -5,7 +5,7 @@ import { sumOfImpacts } from '../../model/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { printable } from '../../model/printable.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
@@ -96,9 +96,7 @@ function find(context: CommandContext): Command {
       value: excerpt(value),
       'consumed by': consumedBy.join() || '-',
     }));
-    print(context, globalsOf(self, context).json, found, () =>
-      rows.length === 0 ? 'No archived message matches.' : table(rows),
-    );
+    printResult(context, self, found, () => table(rows) || 'No archived message matches.');
     if (found.length === count)
       context.console.errors.write(`Stopped after ${count}, so more messages may match. Raise --count to see them.\n`);
   });

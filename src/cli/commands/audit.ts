@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import type { AuditEntry } from '../../requests/access.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { withTimedClient } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { CommandError } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
@@ -45,7 +45,7 @@ export function auditCommand(context: CommandContext): Command {
   return withAdminUrl(self.option('--count <n>', 'number of entries, up to 1000', '100')).action(async () => {
     const entries = await read(parseCount(self.opts().count, 1, 'count'));
     const rows = entries.map(({ error = 'ok', details = '', ...entry }) => ({ ...entry, result: error, details }));
-    print(context, globalsOf(self, context).json, entries, () =>
+    printResult(context, self, entries, () =>
       rows.length === 0 ? 'No entries. The log is kept with auth.enabled or audit.enabled.' : table(rows),
     );
   });

@@ -17,7 +17,7 @@ import { impactLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
 import { quoteShort } from '../../model/text.ts';
 import { hasGivenTimeout, withClient } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { readSecret } from '../credentials.ts';
 import { indented } from '../dependents.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -158,7 +158,7 @@ function create(context: CommandContext): Command {
         })),
       );
       const base = basedOn === null ? '' : ` since backup ${basedOn}`;
-      print(context, globalsOf(self, context).json, { ...summaryOf(manifest), writtenBytes, basedOn, notes }, () =>
+      printResult(context, self, { ...summaryOf(manifest), writtenBytes, basedOn, notes }, () =>
         withNotes(
           `Created backup ${manifest.id}: ${contentsOf(manifest)}, ${showSize(writtenBytes)} new${base}.`,
           notes,
@@ -188,7 +188,7 @@ async function listContents(self: Command, context: CommandContext): Promise<voi
     topics: rest.topics.join(', '),
   }));
   const tables = [topicRows, queueRows].flatMap((rows) => (rows.length > 0 ? table(rows) : []));
-  print(context, globalsOf(self, context).json, listing, () =>
+  printResult(context, self, listing, () =>
     [`Backup ${listing.id}, created ${listing.createdAt}`, ...tables].join('\n\n'),
   );
 }
@@ -216,7 +216,7 @@ function list(context: CommandContext): Command {
       size: 'bytes' in entry ? showSize(entry.bytes) : '-',
       cluster: 'cluster' in entry ? entry.cluster : '-',
     }));
-    print(context, globalsOf(self, context).json, entries, () =>
+    printResult(context, self, entries, () =>
       rows.length === 0 ? `There is no backup in ${self.opts().from}.` : table(rows),
     );
   });
@@ -252,7 +252,7 @@ function verify(context: CommandContext): Command {
             ? EXIT.ok
             : EXIT.failed,
       );
-      print(context, globalsOf(self, context).json, results, () =>
+      printResult(context, self, results, () =>
         results.map(({ id, state, problem }) => `Backup ${id} is ${state}${problem ? `: ${problem}` : ''}.`).join('\n'),
       );
     });
@@ -276,7 +276,7 @@ function prune(context: CommandContext): Command {
       });
       const { removed, kept, freedBytes, notes } = pruned;
       const total = `${counted(removed.length, 'backup')} and ${showSize(freedBytes)}, leaving ${kept.length}.`;
-      print(context, globalsOf(self, context).json, { dryRun, ...pruned }, () =>
+      printResult(context, self, { dryRun, ...pruned }, () =>
         withNotes(
           [...removed.map((id) => `- ${id}`), `${dryRun ? 'Would remove' : 'Removed'} ${total}`].join('\n'),
           notes,

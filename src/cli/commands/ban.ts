@@ -3,7 +3,7 @@
 import { type Command, Option } from 'commander';
 import { liftBan } from '../../client/operations/access.ts';
 import type { Ban } from '../../model/access.ts';
-import { accessAction } from '../access-action.ts';
+import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { watchStoppedObjects } from '../delegations.ts';
 import { operationAction } from '../operation-action.ts';
@@ -29,11 +29,11 @@ export function banCommand(context: CommandContext): Command {
     '--for <duration>',
     'end the ban after this time',
   );
-  const add = accessAction(context, timed, (self) => {
-    const ban = banOf(self);
-    return async (access, limits) => {
-      const stoppedObjects = await watchStoppedObjects(access, limits);
-      await access.ban(ban, limits);
+  const add = clientAction(context, timed, () => {
+    const ban = banOf(timed);
+    return async (client, limits) => {
+      const stoppedObjects = await watchStoppedObjects(client.access(), limits);
+      await client.access().ban(ban, limits);
       return [ban, `Banned ${ban.name}.${await stoppedObjects()}`];
     };
   });
@@ -51,17 +51,17 @@ export function banCommand(context: CommandContext): Command {
       };
     },
   );
-  const list = accessAction(
+  const list = clientAction(
     context,
     command('list', 'List the bans.', ['callboard ban list']),
-    () => async (access, limits) => {
-      const bans = await access.bans(limits);
+    () => async (client, limits) => {
+      const bans = await client.access().bans(limits);
       const rows = bans.map(({ type, name, until }) => ({
         type,
         name,
         until: new Date(until ?? Number.NaN).toJSON() ?? 'permanent',
       }));
-      return [bans, rows.length === 0 ? 'No bans.' : table(rows)];
+      return [bans, table(rows) || 'No bans.'];
     },
   );
   return command('ban', 'Ban addresses or users.', ['callboard ban add 192.0.2.0/24 --for 1h'])

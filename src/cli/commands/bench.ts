@@ -6,7 +6,7 @@ import { DUE_TIME_BYTES, Load, type Workload } from '../bench/load.ts';
 import { type Report, reportText } from '../bench/report.ts';
 import { withTemporaryTopic } from '../bench/temporary-topic.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { usage } from '../exit.ts';
 import { Progress } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
@@ -97,7 +97,7 @@ function bench(context: CommandContext, invoked: Command, options: BenchOptions)
         durability: engine === 'memory' ? 'none' : durability,
         ...(await load.run().finally(() => progress.end())),
       };
-      print(context, globalsOf(invoked, context).json, report, () => reportText(report));
+      printResult(context, invoked, report, () => reportText(report));
     }),
   );
 }

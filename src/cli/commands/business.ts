@@ -8,7 +8,7 @@ import type { Impact } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
 import { withClient } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { credentialsOf } from '../credentials.ts';
 import { indented } from '../dependents.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
@@ -72,6 +72,6 @@ function withAction(
     }
     const json = rows.map((row) => ({ ...row, ...(impact && { impact }) }));
     const report = impact === undefined ? '' : `\n\nRetired the former locations.${indented(impactLines(impact))}`;
-    print(context, globalsOf(self, context).json, json, () => table(rows) + report);
+    printResult(context, self, json, () => table(rows) + report);
   });
 }

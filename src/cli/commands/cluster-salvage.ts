@@ -9,7 +9,7 @@ import { isSetAsideName, SET_ASIDE_FOLDER } from '../../core/log/format/set-asid
 import { MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import { type RequestLimits, TIMEOUT_MS_DEFAULT, withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import type { FolderMetadata } from '../dependencies.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { setAsideMissing } from '../log/compare.ts';
@@ -52,7 +52,7 @@ export function salvageCommand(context: CommandContext): Command {
     const found = all.filter((one) => topic === undefined || one.topic === topic);
     if (applied && found.length > 0) await publishAll(found, flags, invoked, context);
     const files = found.map(({ committed, ...rest }) => ({ ...rest, records: recordsIn(committed) }));
-    print(context, globalsOf(invoked, context).json, { files, applied }, () =>
+    printResult(context, invoked, { files, applied }, () =>
       found.length > 0 ? describe(found, applied) : whyNothing(all, flags),
     );
     if (corrupt > 0) context.console.errors.write(`Corrupt batches that could not be set aside: ${corrupt}.\n`);

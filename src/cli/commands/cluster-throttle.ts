@@ -2,8 +2,8 @@
 import type { Command } from 'commander';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import { BYTE_UNITS, parseQuantity, showBytes } from '../../model/units.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
@@ -16,20 +16,20 @@ export function throttleCommand(context: CommandContext): Command {
   ])
     .argument('[rate]', 'bytes per second; 0 pauses the copies, and "off" removes the limit')
     .option('--node <id>', 'change only this node; without it, the rate replaces those of all nodes');
-  return withTimeout(self).action((text: string | undefined, options: { node?: string }, invoked: Command) => {
+  return clientAction(context, self, (text: string | undefined, options: { node?: string }) => {
     const only = options.node === undefined ? undefined : parseCount(options.node, 1, 'node id');
     if (text === undefined && only !== undefined)
       throw usage('--node needs a rate', 'Give a size such as 50MiB, or "off".');
     const rate = text === undefined ? undefined : parseRate(text);
-    return withTimedClient(invoked, context, async (client, limits) => {
+    return async (client, limits) => {
       const admin = client.admin();
       const list = async () => (await admin.describeCluster(limits)).throttles ?? [];
       if (rate !== undefined) await admin.throttleMoves(rate, { ...(only && { node: only }), ...limits });
       if (rate !== undefined && only === undefined)
         for (const { node } of await list()) if (node) await admin.throttleMoves(null, { node, ...limits });
       const throttles = await list();
-      print(context, globalsOf(invoked, context).json, { throttles }, () => throttlesText(throttles));
-    });
+      return [{ throttles }, throttlesText(throttles)];
+    };
   });
 }
 

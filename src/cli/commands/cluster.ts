@@ -5,8 +5,9 @@ import { validating } from '../../client/operations/operation.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
 import type { ActorStatus, ClusterStatus, NodeTree, PartitionGroupStatus, ShardTree } from '../../requests/cluster.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
+import { clientAction } from '../client-action.ts';
 import { type ClusterOperation, movesTable, pendingMoves, runOperation, withWait } from '../cluster-progress.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
@@ -24,16 +25,13 @@ export function clusterCommand(context: CommandContext): Command {
 
 function status(context: CommandContext): Command {
   const self = command('status', 'Show the nodes, partition groups and moves.', ['callboard cluster status']);
-  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const { json } = globalsOf(invoked, context);
-    await withTimedClient(invoked, context, async (client, limits) => {
-      const cluster = await client.admin().describeCluster(limits);
-      if (cluster.nodes.length > 0) return print(context, json, cluster, () => statusText(cluster));
-      if (cluster.emptyNodes) return print(context, json, cluster, () => notJoinedText(cluster));
-      const { version } = await client.admin().node(limits);
-      const text = `Node ${cluster.node} is not part of a cluster; see --cluster-join.\nIt runs Callboard ${version}.`;
-      print(context, json, { ...cluster, version }, () => text);
-    });
+  return clientAction(context, self, () => async (client, limits) => {
+    const cluster = await client.admin().describeCluster(limits);
+    if (cluster.nodes.length > 0) return [cluster, statusText(cluster)];
+    if (cluster.emptyNodes) return [cluster, notJoinedText(cluster)];
+    const { version } = await client.admin().node(limits);
+    const text = `Node ${cluster.node} is not part of a cluster; see --cluster-join.\nIt runs Callboard ${version}.`;
+    return [{ ...cluster, version }, text];
   });
 }
 
@@ -130,11 +128,9 @@ function tree(context: CommandContext): Command {
     'callboard cluster tree',
     'callboard cluster tree --all',
   ]).option('--all', 'list healthy actors too, up to 100 of each kind per shard');
-  return withTimeout(self).action(async ({ all = false }: { all?: boolean }, invoked: Command) => {
-    const nodes = await withTimedClient(invoked, context, (client, limits) => client.admin().clusterTree(limits));
-    print(context, globalsOf(invoked, context).json, nodes, () =>
-      nodes.flatMap((node) => nodeLines(node, all)).join('\n'),
-    );
+  return clientAction(context, self, ({ all = false }: { all?: boolean }) => async (client, limits) => {
+    const nodes = await client.admin().clusterTree(limits);
+    return [nodes, nodes.flatMap((node) => nodeLines(node, all)).join('\n')];
   });
 }
 
@@ -185,7 +181,7 @@ function rebalance(context: CommandContext): Command {
     const start: ClusterOperation['start'] = async (admin, limits) => {
       const moves = await admin.rebalance({ dryRun, ...limits });
       total = moves.length;
-      print(context, globalsOf(invoked, context).json, { moves }, () => movesTable(moves) || 'Nothing to move.');
+      printResult(context, invoked, { moves }, () => movesTable(moves) || 'Nothing to move.');
     };
     if (dryRun) await withTimedClient(invoked, context, (client, limits) => start(client.admin(), limits));
     else
@@ -246,7 +242,7 @@ function recoverGroups(
     );
     const accepted = groups.filter((_group, index) => results[index]?.status !== 'rejected');
     if (accepted.length > 0)
-      print(context, globalsOf(invoked, context).json, { groups: accepted, applied }, () =>
+      printResult(context, invoked, { groups: accepted, applied }, () =>
         [
           groupsTable(accepted),
           '',
@@ -261,7 +257,7 @@ function recoverGroups(
 
 async function recoverQuorum(invoked: Command, context: CommandContext, folder: string, apply: boolean): Promise<void> {
   const report = await context.dependencies.recoverQuorum(folder, apply);
-  print(context, globalsOf(invoked, context).json, report, () =>
+  printResult(context, invoked, report, () =>
     [
       `The metadata log of node ${report.node} ends at term ${report.lastTerm}, index ${report.lastIndex}.`,
       'Recover only the survivor with the highest term, then index. Metadata newer than its log is lost.',

@@ -8,7 +8,7 @@ import { type SettingChange, type SettingValue, topicDefaultOf } from '../../mod
 import { didYouMean } from '../../model/nearest.ts';
 import { printable } from '../../model/printable.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, print, printResult } from '../command.ts';
 import { impactFor, indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
@@ -96,7 +96,7 @@ async function show(self: Command, context: CommandContext, wanted: readonly str
     return found;
   });
   const shown = wanted.length === 0 ? settings : selected;
-  print(context, globalsOf(self, context).json, shown.map(jsonOf), () =>
+  printResult(context, self, shown.map(jsonOf), () =>
     table(shown.map(({ key, text, from, applies }) => ({ setting: key, from, changes: applies, value: text }))),
   );
 }
@@ -128,7 +128,7 @@ async function alter(self: Command, context: CommandContext, changes: readonly S
     const changed = settings.filter(({ key }) => changes.some((change) => change.key === key));
     const json = changed.map((one) => ({ ...jsonOf(one), ...(isOfTopics(one.key) && { impact }) }));
     const report = impact === undefined ? '' : indented(impactLines(impact));
-    print(context, globalsOf(self, context).json, json, () => changed.map(describeChange).join('\n') + report);
+    printResult(context, self, json, () => changed.map(describeChange).join('\n') + report);
   });
 }
 

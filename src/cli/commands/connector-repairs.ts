@@ -4,8 +4,8 @@ import type { Command } from 'commander';
 import { replayConnector } from '../../client/operations/connectors.ts';
 import { namesOfConnector, type SetAsideResult } from '../../model/connectors.ts';
 import { printable } from '../../model/printable.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, command } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';
 import { operationAction } from '../operation-action.ts';
 import { parseCount } from '../parse.ts';
@@ -48,17 +48,17 @@ export function setAsideCommand(context: CommandContext): Command {
     .option('--topic <name>', 'only the partitions of this topic')
     .option('--partition <number>', 'only this partition')
     .option('--dry-run', 'list the failing partitions, and change nothing');
-  return withTimeout(self).action(async (name: string, { partition, dryRun = false, ...flags }: SetAsideFlags) => {
+  return clientAction(context, self, (name: string, { partition, dryRun = false, ...flags }: SetAsideFlags) => {
     const selection = {
       ...(flags.topic !== undefined && { topic: flags.topic }),
       ...(partition !== undefined && { partition: parseCount(partition, 0, 'partition') }),
       dryRun,
     };
-    const results = await withTimedClient(self, context, (client, limits) =>
-      client.admin().setAsideBlockers(name, { ...selection, ...limits }),
-    );
-    if (!dryRun && results.some(({ outcome }) => outcome === 'blocked')) context.setExitCode(EXIT.refused);
-    print(context, globalsOf(self, context).json, results, () => setAsideText(name, results, dryRun));
+    return async (client, limits) => {
+      const results = await client.admin().setAsideBlockers(name, { ...selection, ...limits });
+      if (!dryRun && results.some(({ outcome }) => outcome === 'blocked')) context.setExitCode(EXIT.refused);
+      return [results, setAsideText(name, results, dryRun)];
+    };
   });
 }
 

@@ -8,10 +8,12 @@ import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } fro
 import { printable, printableLines } from '../../model/printable.ts';
 import { decodeText } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, collect, command, printResult } from '../command.ts';
 import { usage } from '../exit.ts';
 import { sinceText, table } from '../output.ts';
 import { parsePair } from '../parse.ts';
+import { readLimitedStream, TooLargeError } from '../read-limited.ts';
 import { replayCommand, setAsideCommand } from './connector-repairs.ts';
 
 const SAMPLE_BYTES_MAX = MIB / 2;
@@ -27,21 +29,18 @@ export function connectorCommand(context: CommandContext): Command {
     'callboard connector list',
     `callboard connector test hot-sensors '{"device":"a","temp":35}'`,
   ]);
-  const ofAll = (name: string, summary: string, method: 'listConnectors' | 'reloadConnectors'): Command => {
-    const self = withTimeout(command(name, summary, [`callboard connector ${name}`]));
-    return self.action(async () => {
-      const all = await withTimedClient(self, context, (client, limits) => client.admin()[method](limits));
-      print(context, globalsOf(self, context).json, all, () => listText(all));
+  const ofAll = (name: string, summary: string, method: 'listConnectors' | 'reloadConnectors'): Command =>
+    clientAction(context, command(name, summary, [`callboard connector ${name}`]), () => async (client, limits) => {
+      const all = await client.admin()[method](limits);
+      return [all, listText(all)];
     });
-  };
   parent.addCommand(ofAll('list', "Show each connector's state, lag, rate and last error.", 'listConnectors'));
   for (const [action, [summary, method]] of Object.entries(ABOUT_ONE)) {
-    const self = withTimeout(command(action, summary, [`callboard connector ${action} hot-sensors`]));
-    self.argument('<name>', "the connector's name").action(async (name: string) => {
-      const status = await withTimedClient(self, context, (client, limits) => client.admin()[method](name, limits));
-      print(context, globalsOf(self, context).json, status, () =>
-        action === 'describe' ? describeText(status) : `${action === 'pause' ? 'Paused' : 'Resumed'} ${name}.`,
-      );
+    const self = command(action, summary, [`callboard connector ${action} hot-sensors`]);
+    clientAction(context, self.argument('<name>', "the connector's name"), (name: string) => async (client, limits) => {
+      const status = await client.admin()[method](name, limits);
+      const done = `${action === 'pause' ? 'Paused' : 'Resumed'} ${name}.`;
+      return [status, action === 'describe' ? describeText(status) : done];
     });
     parent.addCommand(self);
   }
@@ -62,7 +61,7 @@ function outboxSqlCommand(context: CommandContext): Command {
     const tables = outboxTablesOf(name);
     if (tables === undefined) throw usage(`the table is "${printable(name)}"; expected ${OUTBOX_TABLE_HELP}`);
     const sql = outboxDefinition(tables);
-    print(context, globalsOf(self, context).json, { sql }, () => sql);
+    printResult(context, self, { sql }, () => sql);
   });
 }
 
@@ -105,25 +104,21 @@ function testCommand(context: CommandContext): Command {
     const results = await withTimedClient(self, context, (client, limits) =>
       client.admin().testConnector(name, test, limits),
     );
-    print(context, globalsOf(self, context).json, results, () => results.flatMap(resultLines).join('\n'));
+    printResult(context, self, results, () => results.flatMap(resultLines).join('\n'));
   });
 }
 
 async function readLines(file: string | undefined, { console: { input } }: CommandContext): Promise<string[]> {
   if (file === undefined && input.isTTY)
     throw usage('no samples', 'Give them as arguments, with --file, or through a pipe.');
-  const chunks: Buffer[] = [];
-  let bytes = 0;
   try {
-    for await (const chunk of file === undefined ? input : createReadStream(file)) {
-      bytes += chunk.length;
-      if (bytes > SAMPLE_BYTES_MAX) throw new Error(`they have more than ${SAMPLE_BYTES_MAX} bytes`);
-      chunks.push(Buffer.from(chunk));
-    }
-    return decodeText(Buffer.concat(chunks))
+    const bytes = await readLimitedStream(file === undefined ? input : createReadStream(file), SAMPLE_BYTES_MAX);
+    return decodeText(bytes)
       .split(/\r\n?|\n/)
       .filter((line) => line !== '');
   } catch (error) {
+    if (error instanceof TooLargeError)
+      throw usage(`cannot read the samples: they have more than ${SAMPLE_BYTES_MAX} bytes`);
     throw usage(`cannot read the samples: ${(error as Error).message}`);
   }
 }

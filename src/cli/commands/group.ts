@@ -5,7 +5,8 @@ import type { GroupDescription, GroupPartition, ResetPartition } from '../../cli
 import { deleteGroup, resetGroup } from '../../client/operations/groups.ts';
 import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, collect, command } from '../command.ts';
 import { dependentsOf, dependentsText } from '../dependents.ts';
 import { EXIT } from '../exit.ts';
 import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
@@ -28,14 +29,10 @@ export function groupCommand(context: CommandContext): Command {
 
 function list(context: CommandContext): Command {
   const self = command('list', 'List the groups.', ['callboard group list']);
-  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const groups = await withTimedClient(invoked, context, (client, bounds) => client.admin().listGroups(bounds));
-    const sorted = [...groups].sort((a, b) => (a.group < b.group ? -1 : 1));
-    print(context, globalsOf(invoked, context).json, sorted, () =>
-      sorted.length === 0
-        ? 'There are no groups yet.'
-        : table(sorted.map(({ group, state, members }) => ({ group, state, members }))),
-    );
+  return clientAction(context, self, () => async (client, limits) => {
+    const sorted = (await client.admin().listGroups(limits)).toSorted((a, b) => (a.group < b.group ? -1 : 1));
+    const rows = sorted.map(({ group, state, members }) => ({ group, state, members }));
+    return [sorted, table(rows) || 'There are no groups yet.'];
   });
 }
 
@@ -43,12 +40,10 @@ function describe(context: CommandContext): Command {
   const self = command('describe', 'Show the members of a group and the lag of every partition.', [
     'callboard group describe billing',
   ]).argument('<group>');
-  return withTimeout(self).action(async (group: string, _options: unknown, invoked: Command) => {
-    const response = await withTimedClient(invoked, context, async (client, bounds) => ({
-      ...(await client.admin().describeGroup(group, bounds)),
-      ...(await dependentsOf(client.admin(), 'group', group, bounds)),
-    }));
-    print(context, globalsOf(invoked, context).json, response, () => describeText(response) + dependentsText(response));
+  return clientAction(context, self, (group: string) => async (client, limits) => {
+    const description = await client.admin().describeGroup(group, limits);
+    const dependents = await dependentsOf(client.admin(), 'group', group, limits);
+    return [{ ...description, ...dependents }, describeText(description) + dependentsText(dependents)];
   });
 }
 

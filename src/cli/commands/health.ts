@@ -7,7 +7,7 @@ import { connectableHost, formatHostPort } from '../../model/host-port.ts';
 import { hideUrlSecrets } from '../../model/printable.ts';
 import { adminClient, baseUrl } from '../admin-api.ts';
 import { withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { EXIT, type ExitCode } from '../exit.ts';
 import { parseDuration } from '../parse.ts';
 
@@ -51,7 +51,7 @@ export function healthCommand(context: CommandContext): Command {
       outcome = await check(self, context, options);
     }
     const { exitCode, status, reason } = outcome;
-    print(context, globalsOf(self, context).json, { status, reason }, () => (reason ? `${status}: ${reason}` : status));
+    printResult(context, self, { status, reason }, () => (reason ? `${status}: ${reason}` : status));
     context.setExitCode(exitCode);
   });
 }

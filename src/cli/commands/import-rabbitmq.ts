@@ -7,7 +7,7 @@ import { MIB } from '../../model/limits.ts';
 import { decodeText } from '../../model/text-file.ts';
 import type { DefinitionsPlan, Note } from '../../services/rabbitmq/import-plan.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { readLimitedFile } from '../read-limited.ts';
 
@@ -68,7 +68,7 @@ export function rabbitmqImport(context: CommandContext): Command {
     const counts = countsOf(plan);
     const notes = [...plan.notes, ...later].map(({ at, message }) => ({ at, message }));
     const listed = Object.entries(counts).map(([kind, count]) => `${kind} ${count}`);
-    print(context, globalsOf(target, context).json, { dryRun, counts, notes, failures }, () =>
+    printResult(context, target, { dryRun, counts, notes, failures }, () =>
       [
         `${dryRun ? 'Would import' : failures.length > 0 ? 'Tried to import' : 'Imported'}: ${listed.join(', ')}.`,
         ...section('Not taken as it was:', notes),

@@ -3,7 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import type { Access } from '../../client/index.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { planMosquitto } from '../import/mosquitto.ts';
 import type { ImportedUser, ImportPlan, Note } from '../import/plan.ts';
@@ -48,24 +48,20 @@ function mosquitto(context: CommandContext): Command {
       : await withTimedClient(target, context, (client, limits) => apply(plan, client.access(), limits));
     const users = plan.users.filter((user) => !kept.includes(user)).map(({ name }) => name);
     const notes = [...plan.notes, ...kept.map(keptNote)];
-    print(
-      context,
-      globalsOf(target, context).json,
-      { dryRun, settings: plan.settings, users, rules: plan.rules, notes },
-      () =>
-        [
-          `${dryRun ? 'Would import' : 'Imported'} ${counted(users.length, 'user')} and ${counted(plan.rules.length, 'rule')}.`,
-          ...(plan.rules.some(({ user }) => user === '*')
-            ? ['Rules for all users also apply to accounts that were not imported.']
-            : []),
-          ...(notes.length > 0
-            ? ['', 'Not taken as it was:', ...notes.map(({ at, message }) => `  ${at}: ${message}`)]
-            : []),
-          '',
-          file === undefined || dryRun
-            ? `Settings for the nodes:\n${yaml.trimEnd()}`
-            : `Wrote the settings. Restart the nodes with --config ${file}.`,
-        ].join('\n'),
+    printResult(context, target, { dryRun, settings: plan.settings, users, rules: plan.rules, notes }, () =>
+      [
+        `${dryRun ? 'Would import' : 'Imported'} ${counted(users.length, 'user')} and ${counted(plan.rules.length, 'rule')}.`,
+        ...(plan.rules.some(({ user }) => user === '*')
+          ? ['Rules for all users also apply to accounts that were not imported.']
+          : []),
+        ...(notes.length > 0
+          ? ['', 'Not taken as it was:', ...notes.map(({ at, message }) => `  ${at}: ${message}`)]
+          : []),
+        '',
+        file === undefined || dryRun
+          ? `Settings for the nodes:\n${yaml.trimEnd()}`
+          : `Wrote the settings. Restart the nodes with --config ${file}.`,
+      ].join('\n'),
     );
   });
 }

@@ -14,7 +14,7 @@ import { printable } from '../../model/printable.ts';
 import { decodePem } from '../../model/text-file.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -45,14 +45,14 @@ const withTopics = (self: Command): Command =>
 
 async function run<T>(self: Command, context: CommandContext, work: Work<T>, text: (result: T) => string): Promise<T> {
   const result = await call(self, context, work);
-  print(context, globalsOf(self, context).json, result, () => text(result));
+  printResult(context, self, result, () => text(result));
   return result;
 }
 
 /** A result has no impact if the command concerns no topic. */
 function printChange(self: Command, context: CommandContext, result: Partial<MirrorPreview>, text: string): void {
   const { impact } = result;
-  if (impact === undefined) print(context, globalsOf(self, context).json, result, () => text);
+  if (impact === undefined) printResult(context, self, result, () => text);
   else printOutcome(context, self, { result, done: text, planned: text, impact });
 }
 

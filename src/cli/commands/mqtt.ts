@@ -1,7 +1,6 @@
 /** `callboard mqtt`: searches and deletes MQTT sessions and retained messages. */
 
 import { type Command, Option } from 'commander';
-import type { Client } from '../../client/index.ts';
 import { deleteRetained, deleteSession } from '../../client/operations/mqtt.ts';
 import {
   MQTT_PAGE_MAX,
@@ -11,13 +10,12 @@ import {
   type SessionSelection,
 } from '../../model/mqtt/reports.ts';
 import { printable } from '../../model/printable.ts';
-import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { operationAction } from '../operation-action.ts';
 import { type Row, table } from '../output.ts';
 
-type Work = (client: Client, limits: RequestLimits) => Promise<readonly [json: unknown, text: string]>;
 type Page<Item> = { readonly total: number; readonly items: readonly Item[] };
 
 const PAYLOAD_CHARS = 60;
@@ -37,12 +35,6 @@ export function mqttCommand(context: CommandContext): Command {
     )
     .addCommand(group('retained', 'List and delete retained messages.', 'list', listRetained, removeRetained));
 }
-
-const run = (context: CommandContext, target: Command, prepare: (...args: string[]) => Work): Command =>
-  withTimeout(target).action(async () => {
-    const [json, text] = await withTimedClient(target, context, prepare(...target.args));
-    print(context, globalsOf(target, context).json, json, () => text);
-  });
 
 const withLimit = (target: Command): Command => target.option('--limit <count>', 'show at most this many');
 
@@ -102,7 +94,7 @@ function listSessions(context: CommandContext): Command {
     .argument('[text]', 'only sessions with this text in the client id, user, address or a subscription')
     .addOption(new Option('--state <state>', 'only these sessions').choices(SESSION_STATES).default('all'))
     .option('--most-queued', 'list the sessions with the most queued messages first');
-  return run(context, withLimit(target), (search = '') => {
+  return clientAction(context, withLimit(target), (search: string = '') => {
     const { state, mostQueued } = target.opts<Pick<SessionSelection, 'state'> & { mostQueued?: true }>();
     const most = limitOf(target);
     return async (client, limits) => {
@@ -122,7 +114,7 @@ function describeSession(context: CommandContext): Command {
   const target = command('describe', "Show a session's subscriptions and backlog.", [
     'callboard mqtt session describe meter-7',
   ]);
-  return run(context, target.argument('<client-id>'), (clientId = '') => async (client, limits) => {
+  return clientAction(context, target.argument('<client-id>'), (clientId: string) => async (client, limits) => {
     const { session } = await client.call({ call: 'mqttSession', clientId }, limits);
     if (session === null) throw noSession(clientId);
     return [
@@ -155,15 +147,19 @@ const retainedRow = ({ name, qos, bytes, timestamp, expiresAt, payload }: Retain
 
 function listRetained(context: CommandContext): Command {
   const target = command('list', 'List retained messages.', ["callboard mqtt retained list 'home/+/temperature'"]);
-  return run(context, withLimit(target.argument('[filter]', 'an MQTT topic filter', '#')), (filter = '#') => {
-    const most = limitOf(target);
-    return async (client, limits) => {
-      const page = await collect<RetainedReport>(most, (last, limit) =>
-        client.call({ call: 'mqttRetained', filter, after: last?.name ?? '', limit }, limits),
-      );
-      return [page, shown(page, 'retained messages', retainedRow)];
-    };
-  });
+  return clientAction(
+    context,
+    withLimit(target.argument('[filter]', 'an MQTT topic filter', '#')),
+    (filter: string) => {
+      const most = limitOf(target);
+      return async (client, limits) => {
+        const page = await collect<RetainedReport>(most, (last, limit) =>
+          client.call({ call: 'mqttRetained', filter, after: last?.name ?? '', limit }, limits),
+        );
+        return [page, shown(page, 'retained messages', retainedRow)];
+      };
+    },
+  );
 }
 
 function removeRetained(context: CommandContext): Command {

@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
 import { quoteShort } from '../../model/text.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';
 import { templatesOf } from '../plugin-templates.ts';
 
@@ -38,7 +38,7 @@ export function newPluginCommand(context: CommandContext): Command {
     const taken = files.find((file) => existsSync(file));
     if (taken !== undefined) throw usage(`${taken} exists already`, 'Choose another name, or remove that file.');
     for (const [file, text] of Object.entries(templates)) await writeFile(file, text, { flag: 'wx' });
-    print(context, globalsOf(self, context).json, { files }, () => nextSteps(name));
+    printResult(context, self, { files }, () => nextSteps(name));
   });
 }
 

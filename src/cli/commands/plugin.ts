@@ -9,7 +9,7 @@ import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } fr
 import { printable } from '../../model/printable.ts';
 import { decodeText } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { sinceText, table } from '../output.ts';
@@ -55,7 +55,7 @@ export function pluginCommand(context: CommandContext): Command {
         if (action === 'add') return client.admin().addPlugin(subject, options, limits);
         return client.admin().changePlugin(subject, action, limits);
       });
-      print(context, globalsOf(self, context).json, plugins, () => pluginsText(plugins));
+      printResult(context, self, plugins, () => pluginsText(plugins));
     });
     parent.addCommand(self);
   }

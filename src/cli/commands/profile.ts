@@ -91,8 +91,6 @@ function list(context: CommandContext): Command {
       server,
       user,
     }));
-    print(context, self.optsWithGlobals().json === true, all, () =>
-      all.length === 0 ? 'There are no profiles yet.' : table(rows),
-    );
+    print(context, self.optsWithGlobals().json === true, all, () => table(rows) || 'There are no profiles yet.');
   });
 }

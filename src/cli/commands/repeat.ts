@@ -4,8 +4,8 @@ import { Command } from 'commander';
 import type { RepeatingMessage, RepeatOptions } from '../../client/index.ts';
 import { removeRepeat } from '../../client/operations/schedules.ts';
 import { showTime } from '../../model/units.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
@@ -49,7 +49,7 @@ function setCommand(context: CommandContext): Command {
     .option('-k, --key <text>', 'message key')
     .option('-H, --header <name=value>', 'add a header (repeatable)', collect, [])
     .option('-p, --partition <number>', 'send to this partition regardless of the key');
-  return withTimeout(self).action(async (topic: string, name: string, value: string, options: SetOptions) => {
+  return clientAction(context, self, (topic: string, name: string, value: string, options: SetOptions) => {
     const timing = { ...timingOf(options), name };
     const message = {
       topic,
@@ -58,15 +58,10 @@ function setCommand(context: CommandContext): Command {
       headers: options.header.map((pair) => parsePair(pair, 'header')),
       ...(options.partition !== undefined && { partition: parseCount(options.partition, 0, 'partition') }),
     };
-    const set = await withTimedClient(self, context, (client, limits) =>
-      client.schedule(message, { ...timing, ...limits }),
-    );
-    print(
-      context,
-      globalsOf(self, context).json,
-      set,
-      () => `${name} repeats on ${topic}, next at ${isoTime(set.nextAt)}.`,
-    );
+    return async (client, limits) => {
+      const set = await client.schedule(message, { ...timing, ...limits });
+      return [set, `${name} repeats on ${topic}, next at ${isoTime(set.nextAt)}.`];
+    };
   });
 }
 

@@ -6,17 +6,17 @@ import { SLOW_WRITE_MS } from '../../model/limits.ts';
 import { formatListener } from '../../model/listeners.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
 import type { NodeReply } from '../../requests/request.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, command } from '../command.ts';
 
 export function statusCommand(context: CommandContext): Command {
   const self = command('status', 'Show the uptime, shards and storage of a node.', [
     'callboard status',
     'callboard status --server 127.0.0.1:7700 --json',
   ]);
-  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const node = await withTimedClient(invoked, context, (client, bounds) => client.admin().node(bounds));
-    print(context, globalsOf(invoked, context).json, node, () => statusText(node, Date.now()));
+  return clientAction(context, self, () => async (client, limits) => {
+    const node = await client.admin().node(limits);
+    return [node, statusText(node, Date.now())];
   });
 }
 

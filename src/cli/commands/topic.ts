@@ -14,7 +14,8 @@ import { mayExpire, type Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { DescribeTopicReply } from '../../requests/request.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print } from '../command.ts';
+import { clientAction } from '../client-action.ts';
+import { type CommandContext, command, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { dependentsOf, dependentsText, impactFor, indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
@@ -42,7 +43,7 @@ function forEach<T>(
   return withTimedClient(invoked, context, async (client, bounds) => {
     for (const name of invoked.args) {
       const result = await work(client.admin(), name, bounds);
-      print(context, globalsOf(invoked, context).json, result, () => text(result));
+      printResult(context, invoked, result, () => text(result));
     }
   });
 }
@@ -65,17 +66,14 @@ function create(context: CommandContext): Command {
 
 function list(context: CommandContext): Command {
   const self = command('list', 'List the topics.', ['callboard topic list', 'callboard topic list --json']);
-  return withTimeout(self).action(async (_options: unknown, invoked: Command) => {
-    const topics = await withTimedClient(invoked, context, (client, bounds) => client.admin().listTopics(bounds));
-    const sorted = [...topics].sort((a, b) => (a.name < b.name ? -1 : 1));
+  return clientAction(context, self, () => async (client, limits) => {
+    const sorted = (await client.admin().listTopics(limits)).toSorted((a, b) => (a.name < b.name ? -1 : 1));
     const hasMirrored = sorted.some(({ mirror }) => isReadOnly(mirror));
     const rowOf = (topic: Topic): Row => ({
       ...summaryRow(topic),
       ...(hasMirrored && { 'read-only': isReadOnly(topic.mirror) ? `mirror ${topic.mirror.name}` : '' }),
     });
-    print(context, globalsOf(invoked, context).json, sorted, () =>
-      sorted.length === 0 ? 'There are no topics yet.' : table(sorted.map(rowOf)),
-    );
+    return [sorted, table(sorted.map(rowOf)) || 'There are no topics yet.'];
   });
 }
 

@@ -6,7 +6,7 @@ import type { Command } from 'commander';
 import type { UserOptions } from '../../client/index.ts';
 import { deleteUser } from '../../client/operations/access.ts';
 import { decodeText } from '../../model/text-file.ts';
-import { accessAction } from '../access-action.ts';
+import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
 import { watchStoppedObjects } from '../delegations.ts';
@@ -65,13 +65,12 @@ function add(context: CommandContext): Command {
     'callboard user add billing --password-stdin',
     'callboard user add ops --admin',
   ]);
-  return accessAction(context, withAccountOptions(target), async (self) => {
-    const [name = ''] = self.args;
-    const account = await accountOf(self, context);
+  return clientAction(context, withAccountOptions(target), async (name: string) => {
+    const account = await accountOf(target, context);
     const generated =
       'password' in account || 'signingKey' in account ? {} : { password: randomBytes(16).toString('hex') };
-    return async (access, limits) => {
-      await access.addUser(name, { ...account, ...generated }, limits);
+    return async (client, limits) => {
+      await client.access().addUser(name, { ...account, ...generated }, limits);
       return [
         { name, ...generated },
         `Added ${name}${generated.password ? ` with the password ${generated.password}` : '.'}`,
@@ -84,41 +83,33 @@ function alter(context: CommandContext): Command {
   const target = command('alter', "Change a user. A new secret ends the user's logins, at once or after a grace.", [
     'callboard user alter billing --password-stdin --grace 1h',
   ]);
-  return accessAction(
-    context,
-    withAccountOptions(target)
-      .option('--no-admin', 'leave only the rights from ACL rules')
-      .option('--grace <time>', 'keep the old secrets valid for this long; alone, 0 ends a rotation'),
-    async (self) => {
-      const [name = ''] = self.args;
-      const { grace } = self.opts();
-      const change = { ...(await accountOf(self, context)), ...(grace && { graceMs: parseGrace(grace) }) };
-      if (Object.keys(change).length === 0)
-        throw usage('nothing to change', 'Give --password-stdin, --signing-key-stdin, --admin, --no-admin or --grace.');
-      return async (access, limits) => {
-        await access.alterUser(name, change, limits);
-        return [{ name }, `Changed ${name}.`];
-      };
-    },
-  );
+  withAccountOptions(target)
+    .option('--no-admin', 'leave only the rights from ACL rules')
+    .option('--grace <time>', 'keep the old secrets valid for this long; alone, 0 ends a rotation');
+  return clientAction(context, target, async (name: string, { grace }: { grace?: string }) => {
+    const change = { ...(await accountOf(target, context)), ...(grace && { graceMs: parseGrace(grace) }) };
+    if (Object.keys(change).length === 0)
+      throw usage('nothing to change', 'Give --password-stdin, --signing-key-stdin, --admin, --no-admin or --grace.');
+    return async (client, limits) => {
+      await client.access().alterUser(name, change, limits);
+      return [{ name }, `Changed ${name}.`];
+    };
+  });
 }
 
 function list(context: CommandContext): Command {
-  return accessAction(
-    context,
-    command('list', 'List the users.', ['callboard user list']),
-    () => async (access, limits) => {
-      const users = await access.users(limits);
-      const rows = users.map(({ name, admin, mechanisms, hasSigningKey }) => ({
-        name,
-        admin,
-        credentials:
-          [...mechanisms.map(({ mechanism }) => mechanism), ...(hasSigningKey ? ['signing key'] : [])].join(', ') ||
-          'imported password',
-      }));
-      return [users, rows.length === 0 ? 'No users.' : table(rows)];
-    },
-  );
+  const target = command('list', 'List the users.', ['callboard user list']);
+  return clientAction(context, target, () => async (client, limits) => {
+    const users = await client.access().users(limits);
+    const rows = users.map(({ name, admin, mechanisms, hasSigningKey }) => ({
+      name,
+      admin,
+      credentials:
+        [...mechanisms.map(({ mechanism }) => mechanism), ...(hasSigningKey ? ['signing key'] : [])].join(', ') ||
+        'imported password',
+    }));
+    return [users, table(rows) || 'No users.'];
+  });
 }
 
 function remove(context: CommandContext): Command {

@@ -1,30 +1,21 @@
 /** The common shape of the queue commands: one admin call, whose result is printed as text or JSON. */
 import type { Command } from 'commander';
 import type { Admin, MatchCount } from '../../client/index.ts';
-import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, globalsOf, print } from '../command.ts';
+import { clientAction, type Work } from '../client-action.ts';
+import type { CommandContext } from '../command.ts';
 import { plain } from '../record.ts';
 
-/** `omission` says that a list is incomplete. It follows the text, and goes to standard error beside JSON. */
-export type AdminWork = (
-  admin: Admin,
-  limits: RequestLimits,
-) => Promise<readonly [json: unknown, text: string, omission?: string]>;
+export type AdminWork = Work<Admin>;
 
-/** @param prepare takes the command's arguments and options. It runs before connecting, so usage errors come first. */
+/** Like {@link clientAction}, for work that needs only the client's `admin()`. */
 export function adminAction<Arguments extends unknown[]>(
   context: CommandContext,
   self: Command,
   prepare: (...given: Arguments) => AdminWork,
 ): Command {
-  return withTimeout(self).action(async (...given) => {
-    const work = prepare(...(given as Arguments));
-    const [json, text, omission] = await withTimedClient(self, context, (client, limits) =>
-      work(client.admin(), limits),
-    );
-    const isJson = globalsOf(self, context).json;
-    print(context, isJson, json, () => (omission ? `${text}\n${omission}` : text));
-    if (isJson && omission) context.console.errors.write(`${omission}\n`);
+  return clientAction(context, self, (...given: Arguments) => {
+    const work = prepare(...given);
+    return (client, limits) => work(client.admin(), limits);
   });
 }
 
