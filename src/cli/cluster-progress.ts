@@ -13,6 +13,7 @@ const POLL_MS = 250;
 const REPORT_MS = 5_000;
 
 export const STARTED = 'Started; "callboard cluster status" shows the progress.';
+export const NO_WAIT = ['--no-wait', 'return once the controller has accepted the change'] as const;
 
 export interface ClusterOperation {
   start(admin: Admin, limits: RequestLimits): Promise<unknown>;
@@ -22,8 +23,7 @@ export interface ClusterOperation {
   finish(admin: Admin, limits: RequestLimits): string | Promise<string>;
 }
 
-export const withWait = (command: Command): Command =>
-  withTimeout(command).option('--no-wait', 'return once the controller has accepted the change');
+export const withWait = (command: Command): Command => withTimeout(command).option(...NO_WAIT);
 
 export function runOperation(invoked: Command, context: CommandContext, operation: ClusterOperation): Promise<void> {
   return withTimedClient(invoked, context, async (client, limits) => {
@@ -42,8 +42,7 @@ export async function follow(
   pending: ClusterOperation['pending'],
 ): Promise<void> {
   let line = 'starting';
-  const progress = new Progress(errors, () => line);
-  const reporter = errors.isTTY ? undefined : setInterval(() => errors.write(`${line}\n`), REPORT_MS);
+  const progress = new Progress(errors, () => line, REPORT_MS);
   try {
     for (; ; await sleep(POLL_MS, undefined, { signal })) {
       const status = await describe();
@@ -58,7 +57,6 @@ export async function follow(
       ? new CommandError(EXIT.interrupted, 'interrupted', 'The change continues in the cluster.')
       : error;
   } finally {
-    clearInterval(reporter);
     progress.end();
   }
 }

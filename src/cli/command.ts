@@ -53,3 +53,9 @@ export function command(name: string, summary: string, examples: readonly string
   const text = examples.map((example) => `  $ ${example}`).join('\n');
   return new Command(name).description(summary).addHelpText('after', `\nExamples:\n${text}`);
 }
+
+/** Like {@link command}, with examples that give only the words after `callboard PARENT NAME`. */
+export function subcommand(parent: string, name: string, summary: string, examples: readonly string[]): Command {
+  const lines = examples.map((words) => `callboard ${parent} ${name} ${words}`.trim());
+  return command(name, summary, lines);
+}

@@ -95,22 +95,22 @@ export function table(rows: readonly Row[]): string {
   return [line(names.map((name) => name.toUpperCase())), ...texts.map(line)].join('\n');
 }
 
-/** A status line that is redrawn every 200 ms. Prints nothing unless the stream is a terminal. */
+/** A status line that a terminal redraws every 200 ms. Any other stream gets a line every `reportMs`, if given. */
 export class Progress {
   readonly #stream: Console['errors'];
   readonly #text: () => string;
   readonly #timer: NodeJS.Timeout | undefined;
 
-  constructor(stream: Console['errors'], text: () => string) {
+  constructor(stream: Console['errors'], text: () => string, reportMs?: number) {
     this.#stream = stream;
     this.#text = text;
     if (stream.isTTY) this.#timer = setInterval(() => this.#show(), 200);
+    else if (reportMs !== undefined) this.#timer = setInterval(() => stream.write(`${text()}\n`), reportMs);
   }
 
   end(): void {
-    if (this.#timer === undefined) return;
     clearInterval(this.#timer);
-    this.#stream.write('\r\x1b[K');
+    if (this.#stream.isTTY) this.#stream.write('\r\x1b[K');
   }
 
   #show(): void {
@@ -128,3 +128,5 @@ export function bar(done: number, total: number): string {
 /** Such as ` since 2027-01-04T09:12:00.000Z`, to follow a state. Empty without a time. */
 export const sinceText = (at: number | undefined): string =>
   at === undefined ? '' : ` since ${new Date(at).toISOString()}`;
+
+export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;

@@ -54,9 +54,9 @@ export function showResolvedTime({ errors }: Console, position: StartPosition): 
   errors.write(`Starting at ${isoTime(position.timestamp)} (${local} local time).\n`);
 }
 
-export function parseInstant(text: string | undefined, now: number): number | undefined {
+export function parseInstant(text: string | undefined, now: number, exampleAge = '15min'): number | undefined {
   if (text === undefined) return undefined;
   const position = parsePosition(text, now);
   if (typeof position === 'object' && 'timestamp' in position) return position.timestamp;
-  throw usage(`"${text}" is not a time`, 'Give a time such as 2026-11-21T08:00Z, or an age such as 15min.');
+  throw usage(`"${text}" is not a time`, `Give a time such as 2026-11-21T08:00Z, or an age such as ${exampleAge}.`);
 }

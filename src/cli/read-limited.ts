@@ -1,6 +1,8 @@
 /** Reads input that has a size limit. A pipe or a device has no size beforehand, so the limit counts what is read. */
-import { closeSync, openSync, readSync } from 'node:fs';
+import { closeSync, createReadStream, openSync, readSync } from 'node:fs';
+import type { Readable } from 'node:stream';
 import { KIB, MIB } from '../model/limits.ts';
+import { decodeText } from '../model/text-file.ts';
 
 /** For secrets, certificates and options, which are far smaller. */
 export const SMALL_FILE_BYTES_MAX = 16 * MIB;
@@ -41,3 +43,7 @@ export async function readLimitedStream(stream: AsyncIterable<Uint8Array | strin
   }
   return Buffer.concat(pieces);
 }
+
+/** Reads a file, or a stream such as standard input, as text. */
+export const readLimitedText = async (source: string | Readable, bytesMax: number): Promise<string> =>
+  decodeText(await readLimitedStream(typeof source === 'string' ? createReadStream(source) : source, bytesMax));

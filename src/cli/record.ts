@@ -1,5 +1,6 @@
 /** Formats messages as text or JSON lines. Binary data is shown as base64, so no bytes are lost. */
 import type { Message } from '../client/message.ts';
+import type { MessageContent } from '../model/message.ts';
 import { printable } from '../model/printable.ts';
 
 /** The JSON form of bytes: a string if they are valid UTF-8, otherwise an object with base64. */
@@ -37,12 +38,13 @@ export function messageLine({ partition, offset, timestamp, key, value }: Messag
 }
 
 /** Replaces the bytes of a message's key, value and headers with their JSON form. */
-export const showContent = ({ key, value, headers, ...rest }: Pick<Message, 'key' | 'value' | 'headers'>): object => ({
+export const showContent = <Content extends MessageContent>({ key, value, headers, ...rest }: Content) => ({
   ...rest,
   key: show(key),
   value: show(value),
   headers: headers.map((header) => ({ key: header.key, value: show(header.value) })),
 });
+export type ShownContent = ReturnType<typeof showContent<MessageContent>>;
 
 export function messageJson({ topic, partition, offset, timestamp, key, value, headers }: Message): string {
   const shown = headers.map((header) => ({ key: header.key, value: show(header.value) }));

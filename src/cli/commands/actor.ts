@@ -1,5 +1,3 @@
-/** `callboard actor`: lists, shows, asks and changes the keyed actors of a plugin. */
-import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import type { ActorUpdate } from '../../client/actors/actors.ts';
 import { changeOf } from '../../client/actors/actors.ts';
@@ -17,16 +15,15 @@ import { countText } from '../../model/impact-text.ts';
 import { tryParseJson } from '../../model/json.ts';
 import type { ActorSnapshot } from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
-import { decodeText } from '../../model/text-file.ts';
 import { listText, restoreText, snapshotText } from '../actor-text.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, globalsOf, print, printResult } from '../command.ts';
+import { type CommandContext, command, globalsOf, print, printResult, subcommand } from '../command.ts';
 import { confirm } from '../confirm.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
 import { parseCount, parseDuration, parseLimit } from '../parse.ts';
 import { parseTime } from '../position.ts';
-import { readLimitedStream } from '../read-limited.ts';
+import { readLimitedText } from '../read-limited.ts';
 
 /** A state has at most 256 KiB, but its file may be indented. */
 const STATE_FILE_BYTES_MAX = 4 * MIB;
@@ -42,11 +39,7 @@ export function actorCommand(context: CommandContext): Command {
 }
 
 const ofPlugin = (name: string, summary: string, ...examples: string[]): Command =>
-  command(
-    name,
-    summary,
-    examples.map((example) => `callboard actor ${name} ${example}`),
-  ).argument('<plugin>', "the plugin's name");
+  subcommand('actor', name, summary, examples).argument('<plugin>', "the plugin's name");
 
 const ofActor = (...given: Parameters<typeof ofPlugin>): Command =>
   ofPlugin(...given).argument('<key>', "the actor's key");
@@ -156,9 +149,7 @@ async function updateOf(context: CommandContext, given: string | undefined, opti
 
 async function readState({ console }: CommandContext, file: string): Promise<string> {
   try {
-    return decodeText(
-      await readLimitedStream(file === '-' ? console.input : createReadStream(file), STATE_FILE_BYTES_MAX),
-    );
+    return await readLimitedText(file === '-' ? console.input : file, STATE_FILE_BYTES_MAX);
   } catch (error) {
     throw usage(`cannot read ${file === '-' ? 'standard input' : file}: ${(error as Error).message}`);
   }

@@ -1,19 +1,17 @@
 /** `callboard export` and `callboard apply`: the cluster's configuration as a YAML file. */
 
-import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Impact } from '../../model/impact.ts';
 import { impactLines, undoLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
-import { decodeText } from '../../model/text-file.ts';
 import type { Undoable } from '../../requests/undo.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { usage } from '../exit.ts';
-import { readLimitedStream, TooLargeError } from '../read-limited.ts';
+import { readLimitedText, TooLargeError } from '../read-limited.ts';
 
 interface Change {
   readonly action: 'create' | 'change' | 'delete';
@@ -116,7 +114,7 @@ async function confirmLosses(context: CommandContext, changes: readonly Change[]
 
 async function read(name: string, { console }: CommandContext): Promise<string> {
   try {
-    return decodeText(await readLimitedStream(name === '-' ? console.input : createReadStream(name), FILE_BYTES_MAX));
+    return await readLimitedText(name === '-' ? console.input : name, FILE_BYTES_MAX);
   } catch (error) {
     if (error instanceof TooLargeError) throw usage(`${name} is larger than 32 MiB`, 'Split it, and apply each part.');
     throw usage(`cannot read ${name} (${(error as NodeJS.ErrnoException).code ?? (error as Error).message})`);

@@ -6,11 +6,11 @@ import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { printable } from '../../model/printable.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
-import { CommandError, EXIT, usage } from '../exit.ts';
+import { CommandError, EXIT } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
-import { table } from '../output.ts';
+import { counted, table } from '../output.ts';
 import { parseCount, parseLimit } from '../parse.ts';
-import { parsePosition } from '../position.ts';
+import { parseInstant } from '../position.ts';
 import { plain } from '../record.ts';
 
 interface Archived {
@@ -36,11 +36,7 @@ const withFilter = (target: Command): Command =>
     .option('--partition <number>', 'only this partition')
     .option('--offset <number>', 'only this offset');
 
-function timeOf(text: string): number {
-  const position = parsePosition(text, Date.now());
-  if (typeof position === 'object' && 'timestamp' in position) return position.timestamp;
-  throw usage(`"${text}" is not a time`, 'Give a time such as 2026-11-21T08:00Z, or an age such as 30d.');
-}
+const timeOf = (text: string): number | undefined => parseInstant(text, Date.now(), '30d');
 
 function filterOf({ key, id, from, to, partition, offset }: Record<string, string | undefined>) {
   return {
@@ -151,7 +147,7 @@ function restore(context: CommandContext): Command {
         impact = sumOfImpacts([impact, page.impact]);
         cursor = page.cursor;
       }
-      const what = `${restored} message${restored === 1 ? '' : 's'} into ${into}.`;
+      const what = `${counted(restored, 'message')} into ${into}.`;
       printOutcome(context, self, {
         result: { restored },
         done: `Restored ${what}`,

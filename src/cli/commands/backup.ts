@@ -22,9 +22,8 @@ import { readSecret } from '../credentials.ts';
 import { indented } from '../dependents.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
-import { bar, Progress, table } from '../output.ts';
+import { bar, counted, Progress, table } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
-import { counted } from '../queues/admin-action.ts';
 
 const CONNECT_MS = 5_000;
 /** Interval between progress lines if standard error is not a terminal. */
@@ -92,8 +91,7 @@ async function usingTarget<T>(
   const target = await openTarget(to ?? from ?? '', { environment, endpoint, region, closed, key, retryMs });
   const progress = new RunProgress();
   const line = (): string => `${progress.phase}${progress.total > 0 ? ` ${bar(progress.done, progress.total)}` : ''}`;
-  const display = new Progress(errors, line);
-  const reporter = errors.isTTY ? undefined : setInterval(() => errors.write(`${line()}\n`), REPORT_MS);
+  const display = new Progress(errors, line, REPORT_MS);
   try {
     return await work(target, { progress, signal });
   } catch (error) {
@@ -103,7 +101,6 @@ async function usingTarget<T>(
       'All backups of a target have one key, from --key-file or CALLBOARD_BACKUP_KEY. To change it, begin a new target.',
     );
   } finally {
-    clearInterval(reporter);
     display.end();
     closing.abort();
   }

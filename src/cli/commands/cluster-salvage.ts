@@ -13,7 +13,7 @@ import { type CommandContext, command, printResult } from '../command.ts';
 import type { FolderMetadata } from '../dependencies.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { setAsideMissing } from '../log/compare.ts';
-import { diskFolder, type LogFile } from '../log/files.ts';
+import { diskFolder, FolderReader, type LogFile } from '../log/files.ts';
 import { openBatch, recordsIn, SALVAGED_SUFFIX, type SetAsideContents, scanSetAside } from '../log/set-aside-file.ts';
 import { table } from '../output.ts';
 
@@ -94,7 +94,8 @@ function publishAll(found: readonly Found[], flags: Flags, invoked: Command, con
     const limit = (): AbortSignal =>
       AbortSignal.any([limits.signal, AbortSignal.timeout(limits.timeoutMs ?? TIMEOUT_MS_DEFAULT)]);
     for (const one of found) {
-      if (one.topic !== '') await using(folder, one.file, (file) => publish(client, file, one, flags, limit));
+      if (one.topic !== '')
+        await new FolderReader(diskFolder(folder)).using(one.file, (file) => publish(client, file, one, flags, limit));
       await rename(join(folder, one.file), join(folder, one.file + SALVAGED_SUFFIX));
     }
   });
@@ -126,19 +127,10 @@ function whyNothing(all: readonly Found[], { topic, compare }: Flags): string {
   return `No records are set aside.${compare ? '' : ' For the folder of a node that has exited, add --compare.'}`;
 }
 
-async function using<T>(folder: string, name: string, work: (file: LogFile) => Promise<T>): Promise<T> {
-  const file = await diskFolder(folder).open(name);
-  try {
-    return await work(file);
-  } finally {
-    await file.close();
-  }
-}
-
 async function scanFolder(folder: string): Promise<Found[]> {
   const found: Found[] = [];
   for (const file of existsSync(folder) ? (await readdir(folder)).filter(isSetAsideName) : []) {
-    const contents = await using(folder, file, scanSetAside);
+    const contents = await new FolderReader(diskFolder(folder)).using(file, scanSetAside);
     if (typeof contents === 'string')
       throw new CommandError(EXIT.damaged, `${join(folder, file)} is unreadable: ${contents}`, 'Move it away.');
     found.push({ ...contents, file });

@@ -1,19 +1,17 @@
 /** `callboard connector`: lists, describes, pauses, resumes, reloads and tests the connectors of all nodes. */
 
-import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleResult } from '../../model/connectors.ts';
 import { MIB } from '../../model/limits.ts';
 import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } from '../../model/outbox.ts';
 import { printable, printableLines } from '../../model/printable.ts';
-import { decodeText } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, collect, command, printResult } from '../command.ts';
 import { usage } from '../exit.ts';
 import { sinceText, table } from '../output.ts';
 import { parsePair } from '../parse.ts';
-import { readLimitedStream, TooLargeError } from '../read-limited.ts';
+import { readLimitedText, TooLargeError } from '../read-limited.ts';
 import { replayCommand, setAsideCommand } from './connector-repairs.ts';
 
 const SAMPLE_BYTES_MAX = MIB / 2;
@@ -112,10 +110,8 @@ async function readLines(file: string | undefined, { console: { input } }: Comma
   if (file === undefined && input.isTTY)
     throw usage('no samples', 'Give them as arguments, with --file, or through a pipe.');
   try {
-    const bytes = await readLimitedStream(file === undefined ? input : createReadStream(file), SAMPLE_BYTES_MAX);
-    return decodeText(bytes)
-      .split(/\r\n?|\n/)
-      .filter((line) => line !== '');
+    const text = await readLimitedText(file ?? input, SAMPLE_BYTES_MAX);
+    return text.split(/\r\n?|\n/).filter((line) => line !== '');
   } catch (error) {
     if (error instanceof TooLargeError)
       throw usage(`cannot read the samples: they have more than ${SAMPLE_BYTES_MAX} bytes`);

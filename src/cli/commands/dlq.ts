@@ -7,12 +7,12 @@ import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/q
 import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/named-queue.ts';
 import { printable } from '../../model/printable.ts';
 import type { RequestLimits } from '../client.ts';
-import { type CommandContext, command } from '../command.ts';
+import { type CommandContext, subcommand } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
-import { table } from '../output.ts';
+import { counted, table } from '../output.ts';
 import { parseCount, parseLimit } from '../parse.ts';
-import { type AdminWork, adminAction, atLeast, cell, counted } from '../queues/admin-action.ts';
+import { type AdminWork, adminAction, atLeast, cell } from '../queues/admin-action.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
 
 interface SelectOptions {
@@ -25,11 +25,7 @@ const SEARCH = ['--search <text>', 'only those with this text in the key, value 
 const CAUSE = ['--cause <text>', 'only those of this cause, from "dlq causes"'] as const;
 
 const onQueue = (name: string, summary: string, examples: string[]): Command =>
-  command(
-    name,
-    summary,
-    examples.map((rest) => `callboard dlq ${name} ${rest}`),
-  ).argument('<name>', 'a queue or consumer group');
+  subcommand('dlq', name, summary, examples).argument('<name>', 'a queue or consumer group');
 
 const withSelection = (self: Command): Command =>
   self

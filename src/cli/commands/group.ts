@@ -11,7 +11,7 @@ import { dependentsOf, dependentsText } from '../dependents.ts';
 import { EXIT } from '../exit.ts';
 import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
 import { operationAction } from '../operation-action.ts';
-import { type Row, table } from '../output.ts';
+import { counted, type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
 import { groupLimitCommands } from '../queues/group-limits.ts';
@@ -52,7 +52,7 @@ function describeText({ group, state, epoch, assignor, members, partitions }: Gr
   const known = partitions.flatMap(({ lag }) => (lag === 'unknown' ? [] : [lag.messages]));
   const unknown = partitions.length - known.length;
   const total = known.reduce((sum, one) => sum + one, 0);
-  const lag = `lag ${total} message${total === 1 ? '' : 's'}${unknown === 0 ? '' : `, unknown for ${unknown} partitions`}`;
+  const lag = `lag ${counted(total, 'message')}${unknown === 0 ? '' : `, unknown for ${unknown} partitions`}`;
   const who = table(
     members.map((member) => ({
       member: member.member,

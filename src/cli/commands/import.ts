@@ -7,7 +7,7 @@ import { type CommandContext, command, printResult } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { planMosquitto } from '../import/mosquitto.ts';
 import type { ImportedUser, ImportPlan, Note } from '../import/plan.ts';
-import { counted } from '../queues/admin-action.ts';
+import { counted } from '../output.ts';
 import { rabbitmqImport } from './import-rabbitmq.ts';
 
 const RULES_PER_REQUEST = 200;

@@ -9,7 +9,7 @@ import type { Finding } from '../../core/log/inspect/inspect.ts';
 import { printable } from '../../model/printable.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import type { Dependencies } from '../dependencies.ts';
-import { CommandError, EXIT, usage } from '../exit.ts';
+import { EXIT, usage } from '../exit.ts';
 import { dumpFolder, type Row } from '../log/dump.ts';
 import { diskFolder } from '../log/files.ts';
 import { type VerifySummary, verifyFolder } from '../log/verify.ts';
@@ -157,11 +157,7 @@ async function folderOf({ dependencies }: CommandContext, given: string | undefi
   const folder = resolve(given ?? (await configuredFolder(dependencies)));
   if (!existsSync(folder)) throw usage(`${folder} does not exist`, 'Name the data folder of a node.');
   if (existsSync(join(folder, 'node.json'))) return folder;
-  throw new CommandError(
-    EXIT.usage,
-    `${folder} is not a data folder: it has no node.json`,
-    'Name the data folder of a node.',
-  );
+  throw usage(`${folder} is not a data folder: it has no node.json`, 'Name the data folder of a node.');
 }
 
 async function configuredFolder(dependencies: Dependencies): Promise<string> {

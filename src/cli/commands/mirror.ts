@@ -14,7 +14,7 @@ import { printable } from '../../model/printable.ts';
 import { decodePem } from '../../model/text-file.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
-import { type CommandContext, command, printResult } from '../command.ts';
+import { type CommandContext, command, printResult, subcommand } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { readSecret } from '../credentials.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -31,14 +31,7 @@ const list = (value: string, before: readonly string[] = []): string[] => [
 ];
 
 const named = (name: string, summary: string, examples: readonly string[], timeout?: string): Command =>
-  withTimeout(
-    command(
-      name,
-      summary,
-      examples.map((example) => `callboard mirror ${name} ${example}`),
-    ),
-    timeout,
-  ).argument('<name>', "the mirror's name");
+  withTimeout(subcommand('mirror', name, summary, examples), timeout).argument('<name>', "the mirror's name");
 
 const withTopics = (self: Command): Command =>
   self.option('--topics <patterns>', "only these of the mirror's topics, separated by commas", list);
@@ -81,14 +74,13 @@ export function mirrorCommand(context: CommandContext): Command {
   ]);
   const all = withTimeout(command('list', 'List the mirrors.', ['callboard mirror list']));
   all.action(async () => void (await run(all, context, (mirrors, _, limits) => mirrors.list(limits), listText)));
-  const status = named('status', 'Show the lag of each topic, and what has stopped.', ['old']);
-  const pause = named('pause', 'Stop copying. The topics stay read-only.', ['old']);
-  status.action(
-    async () => void (await run(status, context, (mirrors, name, limits) => mirrors.status(name, limits), statusText)),
-  );
-  pause.action(
-    async () => void (await run(pause, context, (mirrors, name, limits) => mirrors.pause(name, limits), statusText)),
-  );
+  const withStatus = (method: 'status' | 'pause', summary: string): Command => {
+    const self = named(method, summary, ['old']);
+    const work: Work<Parameters<typeof statusText>[0]> = (mirrors, name, limits) => mirrors[method](name, limits);
+    return self.action(async () => void (await run(self, context, work, statusText)));
+  };
+  const status = withStatus('status', 'Show the lag of each topic, and what has stopped.');
+  const pause = withStatus('pause', 'Stop copying. The topics stay read-only.');
   const [create, reverse, alter] = definitionCommands(context) as [Command, Command, Command];
   const later = [
     verifyCommand(context),

@@ -14,7 +14,7 @@ import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { operationAction } from '../operation-action.ts';
-import { type Row, table } from '../output.ts';
+import { counted, type Row, table } from '../output.ts';
 
 type Page<Item> = { readonly total: number; readonly items: readonly Item[] };
 
@@ -170,7 +170,7 @@ function removeRetained(context: CommandContext): Command {
   return operationAction(context, target, (filter: string) => async (client, how) => {
     const impact = await deleteRetained(client, filter, how);
     const { deleted } = impact;
-    const what = `${deleted} retained message${deleted === 1 ? '' : 's'}.`;
+    const what = `${counted(deleted, 'retained message')}.`;
     return {
       result: { deleted },
       done: `Deleted ${what}`,

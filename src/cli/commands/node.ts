@@ -4,10 +4,10 @@ import { Command } from 'commander';
 import { removeNode } from '../../client/operations/cluster.ts';
 import { id, type NodeId } from '../../model/ids.ts';
 import type { ClusterStatus } from '../../requests/cluster.ts';
-import { withTimedClient } from '../client.ts';
-import { follow, runOperation, STARTED, withWait } from '../cluster-progress.ts';
+import { follow, NO_WAIT, runOperation, STARTED, withWait } from '../cluster-progress.ts';
 import { type CommandContext, command } from '../command.ts';
-import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
+import type { DryRunOption } from '../impact.ts';
+import { operationAction } from '../operation-action.ts';
 import { parseCount } from '../parse.ts';
 
 export function nodeCommand(context: CommandContext): Command {
@@ -47,12 +47,11 @@ function remove(context: CommandContext): Command {
   ])
     .argument('<node>')
     .option('--replace-with <node>', 'the node that takes over its replicas');
-  return withWait(withDryRun(self)).action((text: string, options: RemoveOptions, invoked: Command) => {
-    const { replaceWith, dryRun, wait } = options;
+  operationAction(context, self, (text: string, { replaceWith, dryRun, wait }: RemoveOptions) => {
     const node = id<NodeId>(parseCount(text, 0, 'node id'));
     const replacement =
       replaceWith === undefined ? {} : { replaceWith: id<NodeId>(parseCount(replaceWith, 0, 'node id')) };
-    return withTimedClient(invoked, context, async (client, limits) => {
+    return async (client, { limits }) => {
       const { impact } = await removeNode(client, { node, ...replacement }, { dryRun, limits });
       const completed = wait && !dryRun;
       if (completed)
@@ -63,14 +62,10 @@ function remove(context: CommandContext): Command {
         );
       const done = wait ? `Removed node ${node}. Stop it; it can join again only with an empty data folder.` : STARTED;
       const planned = `Would remove node ${node}.`;
-      printOutcome(context, invoked, {
-        result: { completed, message: dryRun ? planned : done },
-        done,
-        planned,
-        impact,
-      });
-    });
+      return { result: { completed, message: dryRun ? planned : done }, done, planned, impact };
+    };
   });
+  return self.option(...NO_WAIT);
 }
 
 /** Null if the node is not in the cluster. */

@@ -1,19 +1,17 @@
 /** `callboard plugin`: lists, adds, removes, reloads, disables and enables the plugins of all nodes. */
 
-import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
 import { removePlugin } from '../../client/operations/cluster.ts';
 import { jsonErrorLine } from '../../model/json-file.ts';
 import { MIB } from '../../model/limits.ts';
 import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/plugins.ts';
 import { printable } from '../../model/printable.ts';
-import { decodeText } from '../../model/text-file.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { sinceText, table } from '../output.ts';
-import { readLimitedStream, SMALL_FILE_BYTES_MAX } from '../read-limited.ts';
+import { readLimitedText, SMALL_FILE_BYTES_MAX } from '../read-limited.ts';
 import { newPluginCommand, testPluginCommand } from './plugin-authoring.ts';
 
 /** The summary and an example's arguments. */
@@ -72,11 +70,9 @@ const remove =
 
 async function readOptions(given: string): Promise<object> {
   const json = given.startsWith('@')
-    ? await readLimitedStream(createReadStream(given.slice(1)), SMALL_FILE_BYTES_MAX)
-        .then(decodeText)
-        .catch((error: Error) => {
-          throw usage(`cannot read --options ${given}: ${error.message}`);
-        })
+    ? await readLimitedText(given.slice(1), SMALL_FILE_BYTES_MAX).catch((error: Error) => {
+        throw usage(`cannot read --options ${given}: ${error.message}`);
+      })
     : given;
   const options = parseOptions(json);
   const line = jsonErrorLine(json);

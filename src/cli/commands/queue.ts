@@ -7,13 +7,13 @@ import { deleteQueue, purgeQueue, resetQueue } from '../../client/operations/que
 import { showBackoff } from '../../model/backoff.ts';
 import { MESSAGE_STATES, QUEUE_DEFAULTS, REMOVABLE_STATES } from '../../model/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
-import { type CommandContext, collect, command } from '../command.ts';
+import { type CommandContext, collect, command, subcommand } from '../command.ts';
 import { dependentsOf, dependentsText } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
-import { table } from '../output.ts';
+import { counted, table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
-import { type AdminWork, adminAction, counted } from '../queues/admin-action.ts';
+import { type AdminWork, adminAction } from '../queues/admin-action.ts';
 import {
   cleanMessages,
   countMessages,
@@ -28,10 +28,11 @@ const ID_HELP = 'from "queue messages", or the id of a job';
 const JOB_NAME = ['--name <name>', 'only the jobs of this name'] as const;
 
 const onQueue = (name: string, summary: string, ...examples: string[]): Command =>
-  command(
+  subcommand(
+    'queue',
     name,
     summary,
-    (examples.length === 0 ? [''] : examples).map((rest) => `callboard queue ${name} work ${rest}`.trim()),
+    examples.length === 0 ? ['work'] : examples.map((rest) => `work ${rest}`),
   ).argument('<queue>');
 
 const onMessage = (name: string, summary: string): Command =>

@@ -20,7 +20,7 @@ import { canConfirm, confirm } from '../confirm.ts';
 import { dependentsOf, dependentsText, impactFor, indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
-import { type Row, table } from '../output.ts';
+import { counted, type Row, table } from '../output.ts';
 import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
 
 export function topicCommand(context: CommandContext): Command {
@@ -164,8 +164,7 @@ function remove(context: CommandContext): Command {
   });
 }
 
-const partitionsOf = ({ partitions }: Topic): string =>
-  partitions.length === 1 ? '1 partition' : `${partitions.length} partitions`;
+const partitionsOf = ({ partitions }: Topic): string => counted(partitions.length, 'partition');
 
 const summaryRow = ({ name, partitions, settings, remoteEngine }: Topic): Row => ({
   topic: name,

@@ -20,7 +20,7 @@ import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { type Decompress, openRecords } from '../../model/record.ts';
 import { usage } from '../exit.ts';
-import { type Shown, show } from '../record.ts';
+import { type ShownContent, showContent } from '../record.ts';
 import { FolderReader, type LogFile, type LogFolder } from './files.ts';
 import { packsIn } from './packs.ts';
 
@@ -68,30 +68,13 @@ export type Row =
     }
   | { readonly row: 'unreadable'; readonly file: string; readonly at: number; readonly bytes: number };
 
-interface BatchShown {
-  readonly partition: PartitionId;
-  readonly base: Offset;
-  readonly next: Offset;
-  readonly bytes: number;
-  readonly epoch: number;
-  readonly codec: string;
-  readonly count: number;
-  readonly baseTimestamp: number;
-  readonly maxTimestamp: number;
-  readonly producerId: number;
-  readonly producerEpoch: number;
-  readonly baseSequence: number;
-  readonly control: boolean;
-}
+type BatchShown = ReturnType<typeof shownBatch>;
 
-interface RecordRow {
+interface RecordRow extends ShownContent {
   readonly row: 'record';
   readonly partition: PartitionId;
   readonly offset: Offset;
   readonly timestamp: number;
-  readonly key: Shown;
-  readonly value: Shown;
-  readonly headers: readonly { readonly key: string; readonly value: Shown }[];
 }
 
 /** @throws if the folder or one of its files cannot be read. */
@@ -110,7 +93,7 @@ class Dump {
   constructor(options: DumpOptions, files: ReadonlyMap<string, number>) {
     this.#options = options;
     this.#files = files;
-    this.#reader = new FolderReader(options.folder, () => {});
+    this.#reader = new FolderReader(options.folder);
   }
 
   async run(): Promise<void> {
@@ -202,17 +185,9 @@ class Dump {
     }
     const records = opened.value;
     while (records.next()) {
-      const { offset, timestamp, key, value } = records;
-      const headers = records.headers.map((header) => ({ key: header.key, value: show(header.value) }));
-      await this.#options.emit({
-        row: 'record',
-        partition: entry.partition,
-        offset,
-        timestamp,
-        key: show(key),
-        value: show(value),
-        headers,
-      });
+      const { offset, timestamp, key, value, headers } = records;
+      const record = showContent({ offset, timestamp, key, value, headers });
+      await this.#options.emit({ row: 'record', partition: entry.partition, ...record });
     }
     if (records.damaged)
       await this.#options.emit({ row: 'batch', file, at, fault: 'the records do not match the batch header' });
@@ -268,7 +243,7 @@ class Dump {
   }
 }
 
-function shownBatch(partition: PartitionId, bytes: Uint8Array): BatchShown {
+function shownBatch(partition: PartitionId, bytes: Uint8Array) {
   const attributes = batches.readAttributes(bytes);
   return {
     partition,

@@ -63,7 +63,7 @@ export class FolderReader {
   readonly #folder: LogFolder;
   readonly #read: (bytes: number) => void;
 
-  constructor(folder: LogFolder, read: (bytes: number) => void) {
+  constructor(folder: LogFolder, read: (bytes: number) => void = () => {}) {
     this.#folder = folder;
     this.#read = read;
   }

@@ -31,7 +31,7 @@ export class StoredBatches {
   }
 
   private constructor(folder: LogFolder, files: ReadonlySet<string>) {
-    this.#reader = new FolderReader(folder, () => {});
+    this.#reader = new FolderReader(folder);
     this.#paths = files;
   }
 

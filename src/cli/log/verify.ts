@@ -38,36 +38,26 @@ export interface VerifyOptions {
   progress?(bytesDone: number, bytesTotal: number): void;
 }
 
-export interface VerifySummary {
-  readonly partitions: number;
-  readonly segments: number;
-  readonly batches: number;
-  readonly groups: number;
-  readonly bytes: number;
+const EMPTY_SUMMARY = {
+  partitions: 0,
+  segments: 0,
+  batches: 0,
+  groups: 0,
+  bytes: 0,
   /** Unused bytes that no checksum covers. */
-  readonly bytesUncovered: number;
-  readonly damage: number;
-  readonly torn: number;
-  readonly unclear: number;
-  readonly notes: number;
-}
+  bytesUncovered: 0,
+  damage: 0,
+  torn: 0,
+  unclear: 0,
+  notes: 0,
+};
+export type VerifySummary = Readonly<typeof EMPTY_SUMMARY>;
 
 /** @throws if the folder or one of its files cannot be read. */
 export async function verifyFolder(options: VerifyOptions): Promise<VerifySummary> {
   const files = await options.folder.list();
   const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
-  const summary = {
-    partitions: 0,
-    segments: 0,
-    batches: 0,
-    groups: 0,
-    bytes,
-    bytesUncovered: 0,
-    damage: 0,
-    torn: 0,
-    unclear: 0,
-    notes: 0,
-  };
+  const summary = { ...EMPTY_SUMMARY, bytes };
   let done = 0;
   const verification: Verification = {
     files,

@@ -29,5 +29,3 @@ export function cell(content: Uint8Array | string | null): string {
 
 /** Precedes the count of a dry run that has not examined every message. */
 export const atLeast = ({ count, countMax }: MatchCount): string => (count < countMax ? 'at least ' : '');
-
-export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;

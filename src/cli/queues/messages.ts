@@ -5,10 +5,10 @@ import { cleanQueue, endMessage } from '../../client/operations/queue-messages.t
 import { printable } from '../../model/printable.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { OperationWork } from '../operation-action.ts';
-import { table } from '../output.ts';
+import { counted, table } from '../output.ts';
 import { parseLimit } from '../parse.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
-import { type AdminWork, atLeast, cell, counted } from './admin-action.ts';
+import { type AdminWork, atLeast, cell } from './admin-action.ts';
 import { parseDelay } from './options.ts';
 
 const ENDINGS = {
