@@ -12,6 +12,7 @@ import type {
 } from '../model/mirror/reports.ts';
 import { missingOffsets } from '../model/mirror/reports.ts';
 import { printable } from '../model/printable.ts';
+import { someOf } from '../model/text.ts';
 import { showBytes } from '../model/units.ts';
 import { sinceText, table } from './output.ts';
 
@@ -30,8 +31,6 @@ const timeOf = (at: number): string => new Date(at).toISOString();
 
 const noteLines = (notes: readonly string[]): string[] => notes.map((note) => printable(`Note: ${note}`));
 
-const PLACES_SHOWN = 5;
-
 /** One line for all the places that have the same problem. */
 function problemLines(problems: readonly MirrorProblem[]): string[] {
   const placesOf = new Map<string, string[]>();
@@ -41,8 +40,7 @@ function problemLines(problems: readonly MirrorProblem[]): string[] {
     placesOf.set(text, [...(placesOf.get(text) ?? []), ...place]);
   }
   return [...placesOf].map(([text, places]) => {
-    const more = places.length > PLACES_SHOWN ? ` and ${places.length - PLACES_SHOWN} more` : '';
-    const where = places.length > 0 ? ` in ${places.sort().slice(0, PLACES_SHOWN).join(', ')}${more}` : '';
+    const where = places.length > 0 ? ` in ${someOf(places.sort())}` : '';
     return printable(`Problem${where} ${text}`);
   });
 }
@@ -60,9 +58,7 @@ function stateLines({ stateAt, copied = [], notCopied = [] }: CopiedState): stri
 /** What a forced promotion would cost now. */
 function ageLines(status: MirrorStatus): string[] {
   const line = (subject: string, seconds: number | null | undefined, heldBy: readonly string[] = []): string => {
-    const more = heldBy.length > PLACES_SHOWN ? ` and ${heldBy.length - PLACES_SHOWN} more` : '';
-    const reason =
-      heldBy.length > 0 ? `, waiting for records of ${heldBy.slice(0, PLACES_SHOWN).join(', ')}${more}` : '';
+    const reason = heldBy.length > 0 ? `, waiting for records of ${someOf(heldBy)}` : '';
     return typeof seconds === 'number' ? printable(`${subject}: ${seconds.toFixed(1)} s old${reason}`) : '';
   };
   return [

@@ -49,6 +49,10 @@ export function quoteShort(text: string): string {
   return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
 }
 
+/** Lists the first items and counts the others, as in `a, b and 3 more`. */
+export const someOf = (items: readonly string[], shownMax = 5): string =>
+  items.slice(0, shownMax).join(', ') + (items.length > shownMax ? ` and ${items.length - shownMax} more` : '');
+
 /** `String` for parsed JSON or YAML, where a member named `toString` would make `String` itself throw. */
 export function stringOfInput(value: unknown): string {
   if (Array.isArray(value)) return value.map((item) => stringOfInput(item ?? '')).join();

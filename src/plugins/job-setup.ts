@@ -17,13 +17,9 @@ const TIMEOUT_MS = 10_000;
 
 export async function setUpJobs(connect: () => Promise<Client>, { name }: JobSetup): Promise<Message> {
   try {
-    const client = await connect();
-    try {
-      await client.jobs(name).counts({ timeoutMs: TIMEOUT_MS });
-      return { type: 'jobsSetUp' };
-    } finally {
-      await client.close();
-    }
+    await using client = await connect();
+    await client.jobs(name).counts({ timeoutMs: TIMEOUT_MS });
+    return { type: 'jobsSetUp' };
   } catch (error) {
     const { code, message } = error as CallboardError;
     const other = code === 'INVALID_OPTION' ? 'INVALID_SETTING' : 'UNAVAILABLE';

@@ -1,6 +1,7 @@
 /** Who uses what: the list of users, the tables of one user, and the users of a topic. */
 
 import { OTHER } from '../../model/metrics.ts';
+import { someOf } from '../../model/text.ts';
 import type { Backlog } from '../../services/admin/monitoring/backlogs.ts';
 import type { Coverage, UseRow } from '../../services/admin/monitoring/uses.ts';
 import type { TopicUsage, UsageSummary, UserUsage } from '../../services/admin/routes/usage.ts';
@@ -17,9 +18,6 @@ const userLink = ({ user }: { user: string }) => (user === OTHER ? 'Other users'
 
 const topicLink = ({ topic, protocol }: UseRow) =>
   protocol === 'amqp' ? <AmqpTopic name={topic} /> : <Links to="topics" names={[topic]} />;
-
-const someOf = (names: readonly string[]): string =>
-  names.slice(0, 3).join(', ') + (names.length > 3 ? ` and ${names.length - 3} more` : '');
 
 export const MissingNodes = ({ missing = [] }: Partial<Coverage>) => (
   <>
@@ -44,7 +42,7 @@ export function UseTable({ url, of, since }: { url: string; of: 'topics' | 'user
         first,
         ['Role', ({ role }) => <Badge tone={role === 'produce' ? 'accent' : 'good'}>{role}r</Badge>, '', 'role'],
         ['Protocol', ({ protocol }) => protocol, '', 'protocol'],
-        ['Group or queue', ({ via }) => someOf(via) || '–', 'text'],
+        ['Group or queue', ({ via }) => someOf(via, 3) || '–', 'text'],
         ['Messages/s', (row) => compact(row.messagesPerSecond), 'number', 'messagesPerSecond'],
         ['Bytes/s', (row) => bytes(row.bytesPerSecond), 'number', 'bytesPerSecond'],
         ['Last use', ({ lastAt }) => lastUse(lastAt), 'number', 'lastAt'],
@@ -117,7 +115,7 @@ export function TopicUsers({ url }: { url: string }) {
       </Stats>
       {data.otherGroups.length > 0 && (
         <div class="notice warn">
-          <strong>Groups or queues without a known user also read this topic:</strong> {someOf(data.otherGroups)}
+          <strong>Groups or queues without a known user also read this topic:</strong> {someOf(data.otherGroups, 3)}
         </div>
       )}
       <UseTable url={url} of="users" since={data.since} />

@@ -81,6 +81,8 @@ export const oneOf = <const Value extends string>(
 export const natural = (description: string) =>
   Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER, description });
 
+export const flag = (description: string) => Type.Boolean({ default: false, description });
+
 export class Api {
   readonly fastify: FastifyInstance;
   readonly core: Core;
@@ -137,25 +139,11 @@ export class Api {
   }
 
   #method(method: Operation['method']): AddRoute {
-    return (
-      path,
-      { summary, access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, rawBody, ...fields },
-      handler,
-    ) => {
-      const query = exactly(fields.query ?? {});
-      const body = exactly(fields.body ?? {});
-      this.operations.push({
-        method,
-        path,
-        summary,
-        access,
-        query,
-        body: fields.body && body,
-        status,
-        respondsToDryRun,
-        rawBody,
-        headers: fields.headers,
-      });
+    return (path, route, handler) => {
+      const { access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, rawBody } = route;
+      const query = exactly(route.query ?? {});
+      const body = exactly(route.body ?? {});
+      this.operations.push({ ...route, method, path, access, query, body: route.body && body });
       this.fastify.route({
         method: method.toUpperCase(),
         url: `/api/v1${path}`,

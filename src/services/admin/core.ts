@@ -7,6 +7,7 @@ import { type AdminHost, Broker, nullIfRefused } from './broker.ts';
 import { Lazy } from './lazy.ts';
 import { Logins } from './logins.ts';
 import { labelledMetrics } from './monitoring/exposition.ts';
+import { coalesced } from './monitoring/reused.ts';
 import { Sampler } from './monitoring/sampler.ts';
 import { SharedLogins } from './shared-logins.ts';
 
@@ -20,7 +21,7 @@ export function createCore(host: AdminHost, stopping: AbortSignal) {
     async () => new (await import('./oidc/single-sign-on.ts')).SingleSignOn(broker, shared),
   );
   const logins = new Logins(host.security, shared, host.settings['oidc.issuer'] === '' ? undefined : singleSignOn);
-  let scraping: Promise<string | null> | null = null;
+  const readMetrics = coalesced(() => labelledMetrics(broker).catch(nullIfRefused));
 
   async function refusalOf(request: IncomingMessage): Promise<string | null> {
     try {
@@ -37,12 +38,7 @@ export function createCore(host: AdminHost, stopping: AbortSignal) {
   async function scrape(request: IncomingMessage): Promise<string | { readonly refusal: string }> {
     const refusal = host.security.enabled ? await refusalOf(request) : null;
     if (refusal !== null) return request.headers.authorization === undefined ? '' : { refusal };
-    scraping ??= labelledMetrics(broker)
-      .catch(nullIfRefused)
-      .finally(() => {
-        scraping = null;
-      });
-    return (await scraping) ?? '';
+    return (await readMetrics()) ?? '';
   }
 
   return { broker, sampler, logins, alerts: new Alerts(broker, sampler), scrape, stopping };

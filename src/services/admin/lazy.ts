@@ -20,3 +20,9 @@ export class Lazy<T> {
     return this.#loading?.catch(() => null) ?? null;
   }
 }
+
+/** Loads the value of each key once. */
+export function cached<Value>(load: (key: string) => Value): (key: string) => Value {
+  const values = new Map<string, Value>();
+  return (key) => values.get(key) ?? (values.set(key, load(key)).get(key) as Value);
+}

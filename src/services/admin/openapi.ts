@@ -18,7 +18,7 @@ export interface Operation {
   readonly access: Access;
   readonly query: TObject;
   readonly body: TObject | undefined;
-  readonly status: number | undefined;
+  readonly status?: number | undefined;
   readonly respondsToDryRun?: true | undefined;
   readonly rawBody?: string | undefined;
   readonly headers?: Readonly<Record<string, string>> | undefined;

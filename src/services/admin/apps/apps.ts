@@ -375,7 +375,3 @@ export class Apps {
     return this.#broker.settings['amqp.enabled'] !== false && !this.#hasVhost(name);
   }
 }
-
-/** Such as `user shop, topic shop.a and 7 more`. */
-export const someOf = (items: readonly string[]): string =>
-  items.slice(0, 5).join(', ') + (items.length > 5 ? ` and ${items.length - 5} more` : '');

@@ -9,17 +9,13 @@ import { type Broker, mapConcurrently } from '../broker.ts';
 
 /** @param topics those of the app, and that of its virtual host. */
 export async function deletionImpact(broker: Broker, app: string, topics: readonly string[]): Promise<Impact> {
-  const client = await broker.host.connect();
-  try {
-    const impacts: Impact[] = [];
-    for (const names of chunks(topics, PREVIEWED_TOPICS_MAX))
-      impacts.push((await client.call({ call: 'previewDeleteTopics', names, unchecked: true })).impact);
-    const effects = foldDependents(await backlogsElsewhere(client, app, new Set(topics))).map(droppedFor);
-    const notes = ["The app's MQTT sessions and retained messages are deleted too."];
-    return sumOfImpacts([...impacts, { deleted: 0, effects, notes }]);
-  } finally {
-    await client.close();
-  }
+  await using client = await broker.host.connect();
+  const impacts: Impact[] = [];
+  for (const names of chunks(topics, PREVIEWED_TOPICS_MAX))
+    impacts.push((await client.call({ call: 'previewDeleteTopics', names, unchecked: true })).impact);
+  const effects = foldDependents(await backlogsElsewhere(client, app, new Set(topics))).map(droppedFor);
+  const notes = ["The app's MQTT sessions and retained messages are deleted too."];
+  return sumOfImpacts([...impacts, { deleted: 0, effects, notes }]);
 }
 
 /** What the app's queues and groups have yet to consume in the topics of others. */

@@ -41,64 +41,56 @@ async function deleteMqttState(client: Client, app: string): Promise<void> {
 
 /** Comes before a deletion's first step, so that a refusal changes nothing. */
 export async function checkDataUnprotected({ broker }: Api, app: string): Promise<void> {
-  const client = await broker.host.connect();
-  try {
-    const isGuarded = ({ name, settings }: { name: string; settings: { protected?: boolean } }) =>
-      settings.protected && appNameOf(name) === app;
-    const consequence = `the data of app ${app} cannot be deleted`;
-    const topic = (await client.call({ call: 'topics' })).topics.find(isGuarded);
-    if (topic !== undefined) throw CallboardError.from(protectedTopic(topic.name, consequence));
-    const queue = (await client.call({ call: 'queueDefinitions' })).definitions.find(isGuarded);
-    if (queue !== undefined) throw CallboardError.from(protectedQueue(queue.name, consequence));
-    const management = new Management(client);
-    const { topics, documents } = await management.listing();
-    const isDeleting = (documents[`vhost/${app}`] as Partial<VhostRecord> | undefined)?.deleting;
-    if (Object.hasOwn(topics, app) && !isDeleting) await checkVhostUnprotected(management, app, topics[app] as string);
-  } finally {
-    await client.close();
-  }
+  await using client = await broker.host.connect();
+  const isGuarded = ({ name, settings }: { name: string; settings: { protected?: boolean } }) =>
+    settings.protected && appNameOf(name) === app;
+  const consequence = `the data of app ${app} cannot be deleted`;
+  const topic = (await client.call({ call: 'topics' })).topics.find(isGuarded);
+  if (topic !== undefined) throw CallboardError.from(protectedTopic(topic.name, consequence));
+  const queue = (await client.call({ call: 'queueDefinitions' })).definitions.find(isGuarded);
+  if (queue !== undefined) throw CallboardError.from(protectedQueue(queue.name, consequence));
+  const management = new Management(client);
+  const { topics, documents } = await management.listing();
+  const isDeleting = (documents[`vhost/${app}`] as Partial<VhostRecord> | undefined)?.deleting;
+  if (Object.hasOwn(topics, app) && !isDeleting) await checkVhostUnprotected(management, app, topics[app] as string);
 }
 
 export async function deleteData({ broker, schemas }: Api, session: Session, app: string): Promise<void> {
-  const client = await broker.host.connect();
+  await using client = await broker.host.connect();
   const each = (names: readonly string[], remove: (name: string) => Promise<unknown>): Promise<unknown> =>
     mapConcurrently(
       names.filter((name) => appNameOf(name) === app),
       (name) => remove(name).catch(ignoreGone),
     );
-  try {
-    // A later app of this name must not inherit the readers and writers of this one.
-    const { rules } = await client.call({ call: 'acls' });
-    await removeRules(
-      session,
-      rules.filter((rule) => rule.effect === 'allow' && isWithin(rule, app)),
-    );
-    await client.call({ call: 'delegations', type: 'delayed', endUser: app });
-    const management = new Management(client);
-    const { configured, topics: vhosts } = await management.listing();
-    if (configured.includes(app)) await management.clear(app);
-    else if (Object.hasOwn(vhosts, app)) await removeVhost(broker, session, management, app);
-    const { definitions } = await client.call({ call: 'queueDefinitions' });
-    await each(
-      definitions.map(({ name }) => name),
-      (name) => client.call({ call: 'dropQueue', name }),
-    );
-    const { groups } = await client.call({ call: 'groups' });
-    await each(
-      groups.map(({ group }) => group),
-      (group) => client.call({ call: 'deleteGroup', group }),
-    );
-    const topics = await broker.monitor({ kind: 'topicNames' });
-    if (topics.includes(broker.settings['mqtt.topic'])) await deleteMqttState(client, app);
-    await each(topics, (name) => client.call({ call: 'deleteTopic', name }));
-    // A later app of this name must not get these messages back.
-    const { entries } = await client.call({ call: 'undo', action: 'list' });
-    await mapConcurrently(
-      entries.filter(({ action, subject }) => action === 'topic delete' && appNameOf(subject) === app),
-      ({ id }) => client.call({ call: 'undo', action: 'forget', id }).catch(ignoreGone),
-    );
-    await deleteSubjectsOf(schemas, session.principal, app);
-  } finally {
-    await client.close();
-  }
+  // A later app of this name must not inherit the readers and writers of this one.
+  const { rules } = await client.call({ call: 'acls' });
+  await removeRules(
+    session,
+    rules.filter((rule) => rule.effect === 'allow' && isWithin(rule, app)),
+  );
+  await client.call({ call: 'delegations', type: 'delayed', endUser: app });
+  const management = new Management(client);
+  const { configured, topics: vhosts } = await management.listing();
+  if (configured.includes(app)) await management.clear(app);
+  else if (Object.hasOwn(vhosts, app)) await removeVhost(broker, session, management, app);
+  const { definitions } = await client.call({ call: 'queueDefinitions' });
+  await each(
+    definitions.map(({ name }) => name),
+    (name) => client.call({ call: 'dropQueue', name }),
+  );
+  const { groups } = await client.call({ call: 'groups' });
+  await each(
+    groups.map(({ group }) => group),
+    (group) => client.call({ call: 'deleteGroup', group }),
+  );
+  const topics = await broker.monitor({ kind: 'topicNames' });
+  if (topics.includes(broker.settings['mqtt.topic'])) await deleteMqttState(client, app);
+  await each(topics, (name) => client.call({ call: 'deleteTopic', name }));
+  // A later app of this name must not get these messages back.
+  const { entries } = await client.call({ call: 'undo', action: 'list' });
+  await mapConcurrently(
+    entries.filter(({ action, subject }) => action === 'topic delete' && appNameOf(subject) === app),
+    ({ id }) => client.call({ call: 'undo', action: 'forget', id }).catch(ignoreGone),
+  );
+  await deleteSubjectsOf(schemas, session.principal, app);
 }

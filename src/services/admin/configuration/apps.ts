@@ -11,8 +11,9 @@ import {
   showLimit,
 } from '../../../model/app.ts';
 import { NO_PASSWORD } from '../../../model/password-hash.ts';
+import { someOf } from '../../../model/text.ts';
 import { BYTE_UNITS } from '../../../model/units.ts';
-import { APPS_MAX, Apps, someOf } from '../apps/apps.ts';
+import { APPS_MAX, Apps } from '../apps/apps.ts';
 import { grantRule } from '../apps/rules.ts';
 import { planRules } from './access.ts';
 import type { Entry } from './entry.ts';

@@ -60,12 +60,9 @@ export const settings: Section = {
       if (key !== 'topics.protected' && !wanted.some(([name]) => name === key))
         changes.push({ key, value: null, action: 'delete', details: [text] });
     if (changes.length === 0) return;
+    const requested = changes.map(({ key, value }) => ({ key, value }));
     const alter = (validateOnly: boolean) =>
-      plan.session.call({
-        call: 'alterSettings',
-        changes: changes.map(({ key, value }) => ({ key, value })),
-        validateOnly,
-      });
+      plan.session.call({ call: 'alterSettings', changes: requested, validateOnly });
     await alter(true).catch((error: Error) => {
       // The settings are checked together, and the message starts with the one at fault.
       const named = /^(?:unknown setting ")?([\w.]+)/.exec(error.message)?.[1];
@@ -83,11 +80,7 @@ export const settings: Section = {
     );
     // The settings take effect together, so the last one that destroys messages has the impact of all.
     const last = planned.findLast(({ destroys }) => destroys !== undefined);
-    const preview = {
-      call: 'previewAlterSettings',
-      changes: changes.map(({ key, value }) => ({ key, value })),
-    } as const;
-    const impact = last && (await impactOf(plan, preview));
+    const impact = last && (await impactOf(plan, { call: 'previewAlterSettings', changes: requested }));
     plan.steps.push({
       changes: planned.map((one) => (impact && one === last ? { ...one, impact } : one)),
       run: () => alter(false),

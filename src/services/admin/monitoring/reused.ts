@@ -17,3 +17,6 @@ export function reused<T>(measure: () => Promise<T>, msMin = 250, msMax = 5_000)
     return latest;
   };
 }
+
+/** Concurrent callers share one measurement, and a later caller starts a new one. */
+export const coalesced = <T>(measure: () => Promise<T>): (() => Promise<T>) => reused(measure, 0, 0);

@@ -18,6 +18,7 @@ import {
   totalsBy,
 } from './collect.ts';
 import { History, type TimeSeries } from './history.ts';
+import { coalesced } from './reused.ts';
 
 export interface Snapshot {
   readonly at: number;
@@ -46,7 +47,7 @@ export class Sampler {
   #latest: Snapshot | null = null;
   #latestAt = 0;
   #reuseMs = 0;
-  #taking: Promise<Snapshot> | null = null;
+  readonly #takeShared = coalesced(() => this.#take());
 
   constructor(broker: Broker) {
     this.#broker = broker;
@@ -54,10 +55,7 @@ export class Sampler {
 
   async snapshot(ageMsMax = this.#reuseMs): Promise<Snapshot> {
     if (this.#latest !== null && performance.now() - this.#latestAt < ageMsMax) return this.#latest;
-    this.#taking ??= this.#take().finally(() => {
-      this.#taking = null;
-    });
-    return this.#taking;
+    return this.#takeShared();
   }
 
   /** A topic's messages or bytes per second, at the times of the cluster's own series. */

@@ -28,13 +28,11 @@ async function withTotals(management: Management, vhost: Vhost): Promise<object>
 async function deleteTopicOf(broker: Broker, vhost: string, topic: string): Promise<void> {
   const found = (await broker.call({ call: 'topics' })).topics.find(({ name }) => name === topic);
   if (found === undefined || !isTopicOf(vhost, found.settings)) return;
-  const client = await broker.host.connect();
+  await using client = await broker.host.connect();
   try {
     await client.admin().deleteTopic(topic);
   } catch (error) {
     if (!(error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC')) throw error;
-  } finally {
-    await client.close();
   }
 }
 

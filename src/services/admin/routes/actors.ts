@@ -9,7 +9,7 @@ import { isJson } from '../../../model/json.ts';
 import { actorTopicsOf } from '../../../model/keyed-actors.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
 import { PROPERTY } from '../../../model/properties.ts';
-import { type Api, type Bytes, exactly } from '../api.ts';
+import { type Api, type Bytes, exactly, flag } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
@@ -21,7 +21,6 @@ const WAIT_MS_MAX = 50_000;
 const REPEATED_HEADER = 'callboard-repeated';
 
 const keyText = (description: string) => Type.String({ default: '', maxLength: KIB, description });
-const filter = (description: string) => Type.Boolean({ default: false, description });
 const KEY = { key: Type.String({ minLength: 1, maxLength: KIB }) };
 const MESSAGE = {
   access: 'delegated',
@@ -80,10 +79,10 @@ function readingRoutes(api: Api): void {
         prefix: keyText('The beginning of the keys.'),
         after: keyText('The next of the previous page.'),
         limit: PAGE.limit,
-        retrying: filter('Actors that will try a message or an alarm again. Several filters list the actors of each.'),
-        overdue: filter('Actors with an alarm that was due more than ten seconds ago.'),
-        hot: filter('The busiest actors, and those for which many messages wait.'),
-        failed: filter('Actors that have given up on a message or an alarm.'),
+        retrying: flag('Actors that will try a message or an alarm again. Several filters list the actors of each.'),
+        overdue: flag('Actors with an alarm that was due more than ten seconds ago.'),
+        hot: flag('The busiest actors, and those for which many messages wait.'),
+        failed: flag('Actors that have given up on a message or an alarm.'),
       },
     },
     async ({ session, params, query }) => {

@@ -2,7 +2,7 @@
 import { Type } from '@sinclair/typebox';
 import type { AlertEvent } from '../alerts/evaluator.ts';
 import { DEFAULT_RULES, MEASURES, type Measure, sectionOfAlert } from '../alerts/rules.ts';
-import { type Api, oneOf } from '../api.ts';
+import { type Api, flag, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
@@ -54,7 +54,7 @@ export function alertRoutes(api: Api): void {
     });
   }
 
-  const measured = Type.Boolean({ default: false, description: 'Measure the present value of each, as valueNow.' });
+  const measured = flag('Measure the present value of each, as valueNow.');
   api.get(
     '/alerts',
     { summary: 'List the firing alerts', ...list, query: { ...PAGE, measured } },

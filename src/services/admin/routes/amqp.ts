@@ -4,7 +4,7 @@ import { CLUSTER } from '../../../model/access.ts';
 import { VHOST_TOPIC_MARK, vhostOf } from '../../../model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../model/amqp/reports.ts';
 import { Management } from '../../rabbitmq/management.ts';
-import type { Api } from '../api.ts';
+import { type Api, flag } from '../api.ts';
 import { checkSort, mergedPage, PAGE, type Page } from '../lists.ts';
 import type { Session } from '../session.ts';
 
@@ -15,7 +15,7 @@ export type AmqpRow<Kind extends keyof AmqpRows> = AmqpRows[Kind] & {
 
 const QUERY = {
   vhost: Type.String({ default: '/' }),
-  allVhosts: Type.Boolean({ default: false, description: 'List all virtual hosts instead of one.' }),
+  allVhosts: flag('List all virtual hosts instead of one.'),
   ...PAGE,
 };
 

@@ -7,11 +7,12 @@ import { CLUSTER } from '../../../model/access.ts';
 import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopicOf } from '../../../model/app.ts';
 import type { AppUsage } from '../../../model/app-storage.ts';
 import { NO_IMPACT } from '../../../model/impact.ts';
+import { someOf } from '../../../model/text.ts';
 import type { AccessReply, AccessRequest } from '../../../requests/access.ts';
 import { vhostTopicOf } from '../../../settings/amqp.ts';
-import { type Api, natural, oneOf } from '../api.ts';
+import { type Api, flag, natural, oneOf } from '../api.ts';
 import { affectedByDeletion, affectedByGrant } from '../apps/affected.ts';
-import { Apps, newSecrets, someOf } from '../apps/apps.ts';
+import { Apps, newSecrets } from '../apps/apps.ts';
 import { connectionsOf } from '../apps/connections.ts';
 import { deletionImpact } from '../apps/deletion-impact.ts';
 import { grantRule } from '../apps/rules.ts';
@@ -44,7 +45,6 @@ const TEAM = Type.Optional(
   }),
 );
 const GRANT = { access: oneOf(GRANTS), topic: Type.String({ description: 'A name, or a prefix and *.' }) };
-const flag = (description: string) => Type.Boolean({ default: false, description });
 
 export function appRoutes(api: Api): void {
   const { broker } = api;

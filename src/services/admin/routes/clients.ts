@@ -2,7 +2,7 @@
 import { Type } from '@sinclair/typebox';
 import { CLUSTER } from '../../../model/access.ts';
 import { type ClientReport, SLOW_CLIENT_BYTES } from '../../../requests/monitoring.ts';
-import { type Api, oneOf } from '../api.ts';
+import { type Api, flag, oneOf } from '../api.ts';
 import { nullIfRefused, type ShardRef } from '../broker.ts';
 import { notFound } from '../errors.ts';
 import { mergedPage, PAGE } from '../lists.ts';
@@ -45,7 +45,7 @@ export function clientRoutes(api: Api): void {
   }
 
   const access = 'delegated';
-  const slow = Type.Boolean({ default: false, description: 'Only clients that are behind in reading their socket.' });
+  const slow = flag('Only clients that are behind in reading their socket.');
 
   api.get(
     '/clients',

@@ -1,7 +1,7 @@
 /** The cluster's configuration as one document. */
 import { Type } from '@sinclair/typebox';
 import { MIB } from '../../../model/limits.ts';
-import type { Api } from '../api.ts';
+import { type Api, flag } from '../api.ts';
 import { ApiError } from '../errors.ts';
 import type { Session } from '../session.ts';
 
@@ -21,7 +21,7 @@ export function configurationRoutes(api: Api): void {
     {
       summary:
         'Export topics, queues, AMQP topology, repeating messages, users, apps, rules, quotas, schemas, alert rules and live settings',
-      query: { passwords: Type.Boolean({ default: false, description: 'Include the hashes of passwords.' }) },
+      query: { passwords: flag('Include the hashes of passwords.') },
     },
     async ({ session, query }) => {
       requireAdministrator(session);
@@ -38,11 +38,8 @@ export function configurationRoutes(api: Api): void {
       bodyBytesMax: DOCUMENT_BYTES_MAX,
       body: {
         document: Type.Record(Type.String(), Type.Unknown()),
-        dryRun: Type.Boolean({ default: false, description: 'Only list the changes.' }),
-        prune: Type.Boolean({
-          default: false,
-          description: 'Delete and reset what the sections of the document lack.',
-        }),
+        dryRun: flag('Only list the changes.'),
+        prune: flag('Delete and reset what the sections of the document lack.'),
       },
     },
     async ({ session, body }) => {

@@ -3,7 +3,7 @@ import { Type } from '@sinclair/typebox';
 import { CallboardError } from '../../../client/errors.ts';
 import { replayConnector } from '../../../client/operations/connectors.ts';
 import { type ConnectorStatus, SAMPLES_MAX } from '../../../model/connectors.ts';
-import { type Api, natural } from '../api.ts';
+import { type Api, flag, natural } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
@@ -84,7 +84,7 @@ export function connectorRoutes(api: Api): void {
       body: {
         topic: Type.Optional(Type.String()),
         partition: Type.Optional(natural('By default all that are failing.')),
-        dryRun: Type.Boolean({ default: false, description: 'Only list the failing partitions.' }),
+        dryRun: flag('Only list the failing partitions.'),
       },
     },
     async ({ session, params, body }) => ({ items: await (await session.admin()).setAsideBlockers(params.name, body) }),

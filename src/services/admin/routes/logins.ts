@@ -1,7 +1,7 @@
 /** Logins to the HTTP API and the portal. */
 import { Type } from '@sinclair/typebox';
 import { CLUSTER } from '../../../model/access.ts';
-import type { Api } from '../api.ts';
+import { type Api, flag } from '../api.ts';
 import { ApiError } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import { type ListedLogin, originOf } from '../logins.ts';
@@ -57,7 +57,7 @@ export function loginRoutes(api: Api): void {
       access: 'public',
       body: {
         returnTo: Type.String({ description: 'One of oidc.portalUrls.' }),
-        reauthenticate: Type.Boolean({ default: false, description: 'Ask the provider to disregard its own session.' }),
+        reauthenticate: flag('Ask the provider to disregard its own session.'),
       },
     },
     async ({ body, request }) =>

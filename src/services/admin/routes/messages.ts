@@ -3,7 +3,7 @@ import { type Static, type TObject, Type } from '@sinclair/typebox';
 import type { TimedPosition } from '../../../client/position.ts';
 import { compileFilter } from '../../../model/filter/filter.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { type Api, natural, oneOf } from '../api.ts';
+import { type Api, flag, natural, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { invalid, toApiError } from '../errors.ts';
 import { CURSOR, CURSOR_PARTITIONS_MAX, formatCursor, parseCursor } from '../messages/cursor.ts';
@@ -28,7 +28,7 @@ const READ = {
     maxLength: 4_000,
     description: "A condition on headers and fields, such as region = 'eu' AND $.temp > 30.",
   }),
-  peek: Type.Boolean({ default: false, description: 'Do not count the read as a use of the topic.' }),
+  peek: flag('Do not count the read as a use of the topic.'),
   limit: Type.Integer({ default: 50, minimum: 1, maximum: 1_000 }),
   waitMs: Type.Integer({
     default: 0,

@@ -11,7 +11,7 @@ import { isReadOnly } from '../../../model/mirror/link.ts';
 import { fieldsOfSort } from '../../../model/sort.ts';
 import { checkName, checkTopicSettings, TOPIC_SETTINGS, type TopicSettings } from '../../../model/topic.ts';
 import type { DescribeTopicReply } from '../../../requests/request.ts';
-import type { Api } from '../api.ts';
+import { type Api, flag } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
@@ -38,10 +38,7 @@ const FIGURES = ['partitions', 'messages', 'bytes', 'unavailable', 'underReplica
 
 const LIST = {
   ...PAGE,
-  hideBuiltIn: Type.Boolean({
-    default: false,
-    description: "Leave out the broker's own topics: those of MQTT, virtual hosts, plugins and alerts.",
-  }),
+  hideBuiltIn: flag("Leave out the broker's own topics: those of MQTT, virtual hosts, plugins and alerts."),
 };
 
 export type TopicSummary = Awaited<ReturnType<typeof summarize>>;

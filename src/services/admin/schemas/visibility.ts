@@ -4,6 +4,7 @@ import { appNameOf } from '../../../model/app.ts';
 import { type Registry, RegistryError } from '../../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import type { Broker } from '../broker.ts';
+import { cached } from '../lazy.ts';
 import type { Session } from '../session.ts';
 
 /** A subject has the rights of the topic that it is named after. */
@@ -22,17 +23,11 @@ export interface Visibility {
 
 export async function visibilityOf(broker: Broker, session: Session, registry: Registry): Promise<Visibility> {
   const apps = broker.host.security.enabled ? await readApps(broker) : new Map();
-  const verdicts = new Map<string, boolean>();
   /** A consumer also needs the subjects that its topic is bound to. */
-  const hasRight = (subject: string): boolean => {
-    const topics = (): string[] => [resourceOf(subject).name, ...registry.topicsBoundTo(subject)];
-    if (!verdicts.has(subject))
-      verdicts.set(
-        subject,
-        topics().some((name) => session.may('describe', { type: 'topic', name })),
-      );
-    return verdicts.get(subject) === true;
-  };
+  const hasRight = cached((subject) => {
+    const topics = [resourceOf(subject).name, ...registry.topicsBoundTo(subject)];
+    return topics.some((name) => session.may('describe', { type: 'topic', name }));
+  });
   const isOpen = (subject: string): boolean => !apps.has(appNameOf(subject)) || hasRight(subject);
   /** A reference reveals the one version that it names, and not those that follow a revocation. */
   const isReferredTo = (subject: string, version: number): boolean => {

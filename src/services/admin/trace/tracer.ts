@@ -24,6 +24,7 @@ import {
 import type { DescribeGroupReply } from '../../../requests/groups.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
+import { cached } from '../lazy.ts';
 import type { Session } from '../session.ts';
 import { type Content, isCopy, isTwin, lastDeathOf, messageIdOf, type Search, searchCopies } from './copies.ts';
 
@@ -59,12 +60,6 @@ function historyOf({ headers }: Content): Pick<Whereabouts, 'deliveries' | 'erro
 function withoutDeadLetter(trace: RecipientTrace): RecipientTrace {
   const { possible, ...rest } = trace;
   return possible ? { ...rest, ...oneOfStates(possible.filter((state) => state !== 'dead-lettered')) } : trace;
-}
-
-/** Loads each value once. */
-function cached<Value>(load: (key: string) => Promise<Value>): (key: string) => Promise<Value> {
-  const values = new Map<string, Promise<Value>>();
-  return (key) => values.get(key) ?? (values.set(key, load(key)).get(key) as Promise<Value>);
 }
 
 export class Tracer {
