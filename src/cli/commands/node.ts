@@ -51,13 +51,13 @@ function remove(context: CommandContext): Command {
     const node = id<NodeId>(parseCount(text, 0, 'node id'));
     const replacement =
       replaceWith === undefined ? {} : { replaceWith: id<NodeId>(parseCount(replaceWith, 0, 'node id')) };
-    return async (client, { limits }) => {
-      const { impact } = await removeNode(client, { node, ...replacement }, { dryRun, limits });
+    return async (client, run) => {
+      const { impact } = await removeNode(client, { node, ...replacement }, run);
       const completed = wait && !dryRun;
       if (completed)
         await follow(
           context,
-          () => client.admin().describeCluster(limits),
+          () => client.admin().describeCluster(run.limits),
           (status) => loadOf(status, node),
         );
       const done = wait ? `Removed node ${node}. Stop it; it can join again only with an empty data folder.` : STARTED;
