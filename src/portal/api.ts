@@ -70,6 +70,16 @@ export const dryRun = (method: string, url: string, body?: object): Promise<{ im
     ? request(method, withQuery(url, { dryRun: true }))
     : request(method, url, { ...body, dryRun: true });
 
+/** The props of an `Action` that sends one request, and shows its impact first. `after` follows a success. */
+export const previewed = (
+  method: string,
+  url: string,
+  { body, after }: { body?: object; after?: () => void } = {},
+) => ({
+  dryRun: () => dryRun(method, url, body),
+  run: () => request(method, url, body).then(after),
+});
+
 export interface Loaded<T> {
   /** The last response. It stays while a newer one loads or fails. */
   readonly data?: T;

@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { ActorPage, ListedActor } from '../../client/actors/list.ts';
 import { type ActorFailure, type ActorSnapshot, actorTopicsOf } from '../../model/keyed-actors.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
-import { dryRun, path, request, useApi, withQuery } from '../api.ts';
+import { path, previewed, request, useApi, withQuery } from '../api.ts';
 import { bytes, count, plural, time } from '../format.ts';
 import { Action, type Values } from './action.tsx';
 import { Badge, Card, Empty, Facts, Pending } from './layout.tsx';
@@ -176,8 +176,7 @@ function Actor({ plugin, name, onChange }: { plugin: string; name: string; onCha
           label="Delete"
           title="Delete the actor"
           kind="danger"
-          dryRun={() => dryRun('DELETE', url)}
-          run={() => request('DELETE', url).then(onChange)}
+          {...previewed('DELETE', url, { after: onChange })}
         >
           This removes the state and the alarms of {name}, and cannot be undone.
         </Action>

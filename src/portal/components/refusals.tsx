@@ -5,6 +5,7 @@ import { OTHER } from '../../model/metrics.ts';
 import type { MissingNode } from '../../services/admin/monitoring/reports.ts';
 import type { Refusals } from '../../services/admin/routes/refusals.ts';
 import { path, useApi, withQuery } from '../api.ts';
+import { useCaller } from '../caller.ts';
 import { age, compact, count, time } from '../format.ts';
 import { Badge, Card, Empty, Links } from './layout.tsx';
 import { Cited, ManualLink } from './manual.tsx';
@@ -86,7 +87,7 @@ export const RefusalTable = ({ filter, missing }: { filter: Filter } & Partial<P
       noun="refusals"
       rowKey={rowKey}
       empty={<Empty title="Nothing was refused in the last hour" />}
-      columns={columnsFor(useApi<{ seesCluster: boolean }>('/login', 60_000).data?.seesCluster === true)}
+      columns={columnsFor(useCaller().seesCluster)}
     />
   </>
 );

@@ -6,7 +6,7 @@ import { JOB } from '../../model/job.ts';
 import { isJson } from '../../model/json.ts';
 import { MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
 import type { QueueEntryJson } from '../../services/admin/routes/queue-messages.ts';
-import { dryRun, path, type RequestError, request, useApi, withQuery } from '../api.ts';
+import { dryRun, path, previewed, type RequestError, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';
 import { Badge, Bar, Card, type Content, Empty, Facts, Pending, Problem, type Tone } from '../components/layout.tsx';
@@ -69,12 +69,11 @@ function Progress({ value }: { value: unknown }) {
 
 function Changes({ queue, entry }: Props & { entry: Entry }) {
   const { id, state, finishedAt } = entry;
-  const change = (action: string) => () => request('POST', `${urlOf(queue)}/message/${action}`, { id });
-  const preview = (action: string) => () => dryRun('POST', `${urlOf(queue)}/message/${action}`, { id });
+  const change = (action: string) => previewed('POST', `${urlOf(queue)}/message/${action}`, { body: { id } });
   return (
     <>
       {['delayed', 'retrying', 'failed'].includes(state) && (
-        <Action label={state === 'delayed' ? 'Run now' : 'Retry now'} run={change('retry')}>
+        <Action label={state === 'delayed' ? 'Run now' : 'Retry now'} run={change('retry').run}>
           <code>{id}</code> becomes ready{state === 'failed' && ', and gets all its attempts again'}.
         </Action>
       )}
@@ -82,14 +81,14 @@ function Changes({ queue, entry }: Props & { entry: Entry }) {
         <ResendDeadLetter of={queue.name} letter={entry} isJob={queue.settings.jobs} />
       )}
       {finishedAt === undefined && (
-        <Action label={`Cancel ${nounOf(queue)}`} kind="danger" dryRun={preview('cancel')} run={change('cancel')}>
+        <Action label={`Cancel ${nounOf(queue)}`} kind="danger" {...change('cancel')}>
           <code>{id}</code> will not be delivered
           {state === 'delayed' ? ' to any reader of its topic' : ' again'}.
           {state === 'running' && ' Its worker is told to stop.'}
         </Action>
       )}
       {state !== 'running' && (queue.settings.jobs || finishedAt !== undefined) && (
-        <Action label="Remove" kind="danger" dryRun={preview('remove')} run={change('remove')}>
+        <Action label="Remove" kind="danger" {...change('remove')}>
           <code>{id}</code> is removed without a record{queue.settings.jobs && ', as are earlier jobs with this id'}.
         </Action>
       )}

@@ -6,8 +6,7 @@ import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { plural } from '../format.ts';
 import { changesOf, type Editable, isBinary, keptHeaders, textsOf } from './edit.ts';
-
-type Stored = { partition: number; offset: number };
+import { sendMessage } from './send.tsx';
 
 const TITLE = 'Send again with changes';
 
@@ -48,10 +47,7 @@ export function SendAgain({ message }: { message: MessageJson }) {
     const { key, keyEncoding, value, valueEncoding, ...copy } = { ...message, ...changes };
     // With the token of the original, a job queue would not check whether the job's id is in use.
     const headers = copy.headers.filter((header) => header.key !== JOB.token);
-    const { results } = await request<{ results: [Stored] }>('POST', path`/topics/${topic}/messages`, {
-      messages: [{ key, keyEncoding, value, valueEncoding, headers, partition }],
-    });
-    return `Stored in partition ${results[0].partition} at offset ${results[0].offset}`;
+    return sendMessage(topic, { key, keyEncoding, value, valueEncoding, headers, partition });
   }
   const topic = { name: 'topic', label: 'To topic', initial: message.topic };
   return (

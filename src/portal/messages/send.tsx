@@ -23,15 +23,20 @@ export const messageOf = ({ key, value, format, headers = '', partition }: Value
   partition: optionalNumber(partition),
 });
 
+type Stored = { partition: number; offset: number };
+
+/** Returns the notice of success. */
+export async function sendMessage(topic: string, message: object): Promise<string> {
+  const url = path`/topics/${topic}/messages`;
+  const { results } = await request<{ results: [Stored] }>('POST', url, { messages: [message] });
+  return `Stored in partition ${results[0].partition} at offset ${results[0].offset}`;
+}
+
 export function SendMessage({ topic, onSent }: { topic: string; onSent: () => void }) {
   async function send(values: Values): Promise<string> {
-    const {
-      results: [sent],
-    } = await request<{ results: [{ partition: number; offset: number }] }>('POST', path`/topics/${topic}/messages`, {
-      messages: [messageOf(values)],
-    });
+    const notice = await sendMessage(topic, messageOf(values));
     onSent();
-    return `Stored in partition ${sent.partition} at offset ${sent.offset}`;
+    return notice;
   }
   return <Action label="Send message" kind="primary" fields={MESSAGE_FIELDS} run={send} />;
 }

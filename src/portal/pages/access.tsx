@@ -2,7 +2,7 @@
 import { ACTIONS, type AclRule, type Ban, RESOURCE_TYPES } from '../../model/access.ts';
 import type { UserDescription } from '../../requests/access.ts';
 import type { ListedLogin } from '../../services/admin/logins.ts';
-import { dryRun, path, request, withQuery } from '../api.ts';
+import { path, previewed, request, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Empty, Links, Page, Tabs } from '../components/layout.tsx';
@@ -50,8 +50,7 @@ const userActions = ({ name, admin }: UserDescription) => (
       kind="danger"
       title={`Delete ${name}`}
       confirm={name}
-      dryRun={() => dryRun('DELETE', path`/users/${name}`)}
-      run={() => request('DELETE', path`/users/${name}`)}
+      {...previewed('DELETE', path`/users/${name}`)}
     >
       The user's rules are deleted and its clients lose access.
     </Action>
@@ -142,13 +141,7 @@ const Rules = () => (
       [
         '',
         (rule) => (
-          <Action
-            label="Remove"
-            title="Remove rule"
-            kind="danger"
-            dryRun={() => dryRun('DELETE', withQuery('/acls', rule))}
-            run={() => request('DELETE', withQuery('/acls', rule))}
-          >
+          <Action label="Remove" title="Remove rule" kind="danger" {...previewed('DELETE', withQuery('/acls', rule))}>
             The rule “{rule.effect} {rule.user} to {rule.action} {resourceOf(rule)}” ends at once.
           </Action>
         ),
@@ -190,8 +183,7 @@ const Bans = () => (
           <Action
             label="Lift"
             title={`Lift the ban on ${name}`}
-            dryRun={() => dryRun('DELETE', withQuery('/bans', { type, name }))}
-            run={() => request('DELETE', withQuery('/bans', { type, name }))}
+            {...previewed('DELETE', withQuery('/bans', { type, name }))}
           />
         ),
         'actions',

@@ -4,13 +4,14 @@ import type { Arguments, GotMessage } from '../../model/amqp/management.ts';
 import type { AmqpRows } from '../../model/amqp/reports.ts';
 import type { AmqpRow } from '../../services/admin/routes/amqp.ts';
 import type { AmqpConsumer, AmqpDetails } from '../../services/admin/routes/amqp-objects.ts';
-import { dryRun, request, useApi } from '../api.ts';
+import { previewed, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Card, Empty, EmptyList, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { type Column, Table } from '../components/table.tsx';
 import { count } from '../format.ts';
 import { MessageDetail } from '../messages/content.tsx';
+import { bytesOf } from '../messages/decode.ts';
 
 type Kind = 'queue' | 'exchange';
 
@@ -101,15 +102,14 @@ const Delete = ({ kind, vhost, name }: Omit<Props, 'tab'> & { kind: Kind }) => (
     label={`Delete ${kind}`}
     kind="danger"
     confirm={name}
-    dryRun={() => dryRun('DELETE', urlOf(kind, vhost, name))}
-    run={() => request('DELETE', urlOf(kind, vhost, name)).then(() => location.assign(`#/amqp/${kind}s`))}
+    {...previewed('DELETE', urlOf(kind, vhost, name), { after: () => location.assign(`#/amqp/${kind}s`) })}
   >
     Its bindings{kind === 'queue' && ' and messages'} are deleted too.
   </Action>
 );
 
 const excerptOf = ({ payload }: GotMessage): string =>
-  new TextDecoder().decode(Uint8Array.from(atob(payload.slice(0, 160)), (char) => char.charCodeAt(0)));
+  new TextDecoder().decode(bytesOf(payload.slice(0, 160), 'base64'));
 
 function Peek({ vhost, name }: Omit<Props, 'tab'>) {
   const [messages, setMessages] = useState<readonly (GotMessage & { index: number })[]>([]);
@@ -166,13 +166,7 @@ export function AmqpQueuePage({ vhost, name, tab }: Props) {
   const actions = (
     <>
       <Delete kind="queue" vhost={vhost} name={name} />
-      <Action
-        label="Purge"
-        kind="danger"
-        confirm={name}
-        dryRun={() => dryRun('POST', urlOf('queue/purge', vhost, name))}
-        run={() => request('POST', urlOf('queue/purge', vhost, name))}
-      >
+      <Action label="Purge" kind="danger" confirm={name} {...previewed('POST', urlOf('queue/purge', vhost, name))}>
         The ready messages are deleted. Unacknowledged ones remain.
       </Action>
       <Publish vhost={vhost} queue={name} />

@@ -13,7 +13,8 @@ import {
 } from '../../model/app.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity } from '../../model/units.ts';
 import type { AppGrant } from '../../services/admin/routes/app-views.ts';
-import { dryRun, path, request, useApi, withQuery } from '../api.ts';
+import { path, previewed, request, useApi, withQuery } from '../api.ts';
+import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Card, Empty, Facts, Links } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -24,10 +25,8 @@ export interface AppRights {
   manages(app: string): boolean;
 }
 
-/** Allows nothing until the caller is known. */
 export function useAppRights(): AppRights {
-  const { administers = false, teams = [] } =
-    useApi<{ administers: boolean; teams: string[] }>('/login', 60_000).data ?? {};
+  const { administers, teams } = useCaller();
   return { administers, manages: (app) => administers || teams.includes(app) };
 }
 
@@ -234,8 +233,7 @@ export function AppAccess({ app, rights }: { app: App; rights: AppRights }) {
       <Action
         label="Revoke"
         kind="danger"
-        dryRun={() => dryRun('DELETE', withQuery(`${urlOf(app)}/grants`, { access, topic }))}
-        run={() => request('DELETE', withQuery(`${urlOf(app)}/grants`, { access, topic }))}
+        {...previewed('DELETE', withQuery(`${urlOf(app)}/grants`, { access, topic }))}
       >
         The app {app} loses the right to {access} {topic} at once.
       </Action>

@@ -5,6 +5,7 @@ import type { App, AppContent, AppDetails } from '../../model/app.ts';
 import type { AppHistory } from '../../services/admin/routes/app-views.ts';
 import type { UserUsage } from '../../services/admin/routes/usage.ts';
 import { path, useApi } from '../api.ts';
+import { useCaller } from '../caller.ts';
 import { Chart } from '../components/chart.tsx';
 import { Badge, Bar, Card, Empty, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { RefusalTable, RefusingNotice, useRefusals } from '../components/refusals.tsx';
@@ -44,16 +45,14 @@ const stateOf = ({ state, full, banned }: App) =>
   );
 
 export function AppsPage() {
-  const { secured, seesCluster, administers } =
-    useApi<Record<'secured' | 'seesCluster' | 'administers', boolean>>('/login', 60_000).data ?? {};
-  const empty =
-    seesCluster === false ? (
-      <Empty title="You are in no app's team">An administrator can make one of your groups the team of an app.</Empty>
-    ) : (
-      <Empty title="No apps yet" command="callboard app create shop">
-        {secured === false && 'Apps need auth.enabled.'}
-      </Empty>
-    );
+  const { secured, seesCluster, administers } = useCaller();
+  const empty = seesCluster ? (
+    <Empty title="No apps yet" command="callboard app create shop">
+      {!secured && 'Apps need auth.enabled.'}
+    </Empty>
+  ) : (
+    <Empty title="You are in no app's team">An administrator can make one of your groups the team of an app.</Empty>
+  );
   return (
     <Page
       title="Apps"

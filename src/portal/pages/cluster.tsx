@@ -4,7 +4,7 @@ import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import type { ClusterStatus, MoveStatus, NodeStatus } from '../../requests/cluster.ts';
 import { dryRun, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
-import { Badge, Bar, Card, Empty, Page, Pending } from '../components/layout.tsx';
+import { Badge, Bar, Card, Empty, Page, Pending, type Tone } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
 import { age, bytes, count, time } from '../format.ts';
 
@@ -30,25 +30,15 @@ export const Replicas = ({
   <span class="links">
     {replicas.map((node) => {
       const status = nodes.find((one) => one.node === node);
-      if (status && outageOf(status))
-        return (
-          <Badge key={node} tone="bad">
-            {node} · {outageOf(status)}
-          </Badge>
-        );
-      if (node === leader)
-        return (
-          <Badge key={node} tone="accent">
-            {node} · leader
-          </Badge>
-        );
-      return inSync.includes(node) ? (
-        <Badge key={node}>{node}</Badge>
-      ) : (
-        <Badge key={node} tone="warn">
-          {node} · behind
+      const badge = (tone: Tone, note: string) => (
+        <Badge key={node} tone={tone}>
+          {node} · {note}
         </Badge>
       );
+      const outage = status && outageOf(status);
+      if (outage) return badge('bad', outage);
+      if (node === leader) return badge('accent', 'leader');
+      return inSync.includes(node) ? <Badge key={node}>{node}</Badge> : badge('warn', 'behind');
     })}
   </span>
 );

@@ -3,7 +3,7 @@
 import type { GroupDescription, GroupMember, GroupPartition } from '../../client/admin.ts';
 import type { GroupState, GroupSummary } from '../../model/group.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
-import { dryRun, path, request, useApi, withQuery } from '../api.ts';
+import { path, previewed, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
 import { Dependents } from '../components/dependents.tsx';
@@ -149,8 +149,7 @@ export function GroupPage({ name, tab }: { name: string; tab: string }) {
         label="Delete group"
         kind="danger"
         confirm={name}
-        dryRun={() => dryRun('DELETE', url)}
-        run={() => request('DELETE', url).then(() => location.assign('#/groups'))}
+        {...previewed('DELETE', url, { after: () => location.assign('#/groups') })}
       >
         Its committed offsets are deleted permanently.
       </Action>

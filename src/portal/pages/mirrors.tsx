@@ -7,7 +7,7 @@ import type {
   MirrorSummary,
   MirrorVerification,
 } from '../../model/mirror/reports.ts';
-import { dryRun, path, request, useApi } from '../api.ts';
+import { dryRun, path, previewed, request, useApi } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Card, Empty, Facts, Links, Page, Pending } from '../components/layout.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';
@@ -112,8 +112,7 @@ const Decision = (props: { name: string; label: string; action: string; body: ob
       title={`${props.label}: ${props.name}`}
       kind="danger"
       confirm={props.name}
-      dryRun={() => dryRun('POST', url, props.body)}
-      run={() => request('POST', url, props.body)}
+      {...previewed('POST', url, { body: props.body })}
     >
       {props.children}
     </Action>

@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import { SESSION_SORTS, type SessionDetails, type SessionPage, type SessionReport } from '../../model/mqtt/reports.ts';
-import { dryRun, path, request, useApi, withQuery } from '../api.ts';
+import { path, previewed, useApi, withQuery } from '../api.ts';
 import { Action, Select } from '../components/action.tsx';
 import { Badge, Card, Empty, EmptyList, Pending, Problem } from '../components/layout.tsx';
 import { Rows, Search, Table } from '../components/table.tsx';
@@ -48,8 +48,7 @@ const remove = ({ clientId }: SessionReport) => (
     label="Delete"
     kind="danger"
     title={`Delete the session ${clientId}`}
-    dryRun={() => dryRun('DELETE', path`/mqtt/sessions/${clientId}`)}
-    run={() => request('DELETE', path`/mqtt/sessions/${clientId}`)}
+    {...previewed('DELETE', path`/mqtt/sessions/${clientId}`)}
   >
     The client is disconnected, and its subscriptions and undelivered messages are discarded.
   </Action>

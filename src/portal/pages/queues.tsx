@@ -4,7 +4,7 @@ import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import { QUEUE_DEFAULTS, type QueueSettings, type QueueWorker } from '../../model/queue.ts';
 import { QUEUE_SETTING_ABOUT } from '../../model/setting-descriptions.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
-import { dryRun, path, request, useApi } from '../api.ts';
+import { path, previewed, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
 import { Dependents } from '../components/dependents.tsx';
@@ -101,18 +101,11 @@ const Actions = ({
       label="Delete queue"
       kind="danger"
       confirm={name}
-      dryRun={() => dryRun('DELETE', url)}
-      run={() => request('DELETE', url).then(() => location.assign('#/queues'))}
+      {...previewed('DELETE', url, { after: () => location.assign('#/queues') })}
     >
       Its settings and progress are deleted. Its topics remain.
     </Action>
-    <Action
-      label="Purge"
-      kind="danger"
-      confirm={name}
-      dryRun={() => dryRun('POST', `${url}/purge`)}
-      run={() => request('POST', `${url}/purge`)}
-    >
+    <Action label="Purge" kind="danger" confirm={name} {...previewed('POST', `${url}/purge`)}>
       The waiting messages will not be delivered to this queue's workers.
     </Action>
     {parked > 0 && (

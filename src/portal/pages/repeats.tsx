@@ -2,7 +2,7 @@
 
 import { showTime } from '../../model/units.ts';
 import type { RepeatJson } from '../../services/admin/routes/repeats.ts';
-import { dryRun, request, withQuery } from '../api.ts';
+import { previewed, request, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, EmptyList, Links, Problem } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -52,8 +52,7 @@ function actions(repeat: RepeatJson) {
         label="Remove"
         title={`Remove ${name}`}
         kind="danger"
-        dryRun={() => dryRun('DELETE', withQuery('/repeats', { topic, name }))}
-        run={() => request('DELETE', withQuery('/repeats', { topic, name }))}
+        {...previewed('DELETE', withQuery('/repeats', { topic, name }))}
       >
         It is not sent again, unless a program schedules it anew.
       </Action>

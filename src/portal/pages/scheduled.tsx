@@ -2,7 +2,7 @@
 
 import { HELD } from '../../model/schedule.ts';
 import type { ScheduledJson } from '../../services/admin/routes/scheduled.ts';
-import { dryRun, path, request, useApi } from '../api.ts';
+import { path, previewed, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { EmptyList, Links, Page, Tabs } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -36,8 +36,7 @@ const actions = ({ handle, deliverAt }: ScheduledJson) => (
       label="Delete"
       title="Delete the scheduled message"
       kind="danger"
-      dryRun={() => dryRun('DELETE', path`/scheduled/${handle}`)}
-      run={() => request('DELETE', path`/scheduled/${handle}`)}
+      {...previewed('DELETE', path`/scheduled/${handle}`)}
     >
       It will never be delivered.
     </Action>

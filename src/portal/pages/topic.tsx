@@ -9,7 +9,7 @@ import type { ClusterStatus } from '../../requests/cluster.ts';
 import type { PartitionReport } from '../../requests/request.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import type { TopicSummary } from '../../services/admin/routes/topics.ts';
-import { dryRun, path, request, useApi } from '../api.ts';
+import { path, previewed, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
@@ -122,8 +122,8 @@ function Settings({ url, topic }: { url: string; topic: TopicSummary }) {
 
 function Access({ url }: { url: string }) {
   const { data, error } = useApi<TopicAccess>(url, 10_000);
-  const secured = useApi<{ secured: boolean }>('/login', 60_000).data?.secured;
-  if (data === undefined || secured === undefined) return <Pending error={error} />;
+  const { secured } = useCaller();
+  if (data === undefined) return <Pending error={error} />;
   const users = (names: readonly string[], mode: string): string => {
     if (secured) return names.includes('*') ? 'Every user' : names.join(', ') || 'No users';
     return ['read-write', mode].includes(data.mode) ? 'Anyone, because logins are off' : 'Nobody, because of the mode';
@@ -166,8 +166,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
           label="Empty topic"
           kind="danger"
           confirm={name}
-          dryRun={() => dryRun('POST', `${url}/empty`)}
-          run={() => request('POST', `${url}/empty`, {}).then(() => setSent(sent + 1))}
+          {...previewed('POST', `${url}/empty`, { body: {}, after: () => setSent(sent + 1) })}
         >
           All its messages are deleted for good. The topic, its settings and its consumers stay.
         </Action>
@@ -176,8 +175,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         label="Delete topic"
         kind="danger"
         confirm={name}
-        dryRun={() => request('DELETE', `${url}?dryRun=true`)}
-        run={() => request('DELETE', url).then(() => location.assign('#/topics'))}
+        {...previewed('DELETE', url, { after: () => location.assign('#/topics') })}
       >
         The topic is deleted with all its messages.
       </Action>

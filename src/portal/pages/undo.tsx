@@ -4,7 +4,7 @@ import type { Impact } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { showTime } from '../../model/units.ts';
 import type { Undoable } from '../../requests/undo.ts';
-import { dryRun, onUndoable, path, request, useApi, withQuery } from '../api.ts';
+import { dryRun, onUndoable, path, previewed, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Empty, Links, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -77,8 +77,7 @@ export function UndoPage() {
         label="Forget"
         title={`Make ${titleOf(entry)} final`}
         kind="danger"
-        dryRun={() => dryRun('DELETE', path`/undo/${entry.id}`)}
-        run={() => request('DELETE', path`/undo/${entry.id}`)}
+        {...previewed('DELETE', path`/undo/${entry.id}`)}
       >
         Its space is freed now, and it can no longer be undone.
       </Action>
