@@ -21,7 +21,7 @@ import { coordinatorOf } from '../core/group/hash.ts';
 import type { Writer } from '../core/transaction/decide.ts';
 import { transactionsOf } from '../core/transaction/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
-import type { NodeId, PartitionId, PartitionIndex } from '../model/ids.ts';
+import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../model/queue.ts';
 import type { DocumentNamespace } from '../model/state-kinds.ts';
@@ -84,6 +84,15 @@ export class Broker {
     message: Unnumbered<PartitionRequest>,
   ): Promise<OfType<PartitionResponse, Type>> {
     return this.ask(partitionAddress(await this.leaderOf(id), id), message);
+  }
+
+  async offsetAt(id: PartitionId, at: OfType<PartitionRequest, 'find'>['at']): Promise<Offset> {
+    return (await this.partition<'found'>(id, { type: 'find', at })).offset;
+  }
+
+  /** Includes open transactions, behind which committed messages may wait. A quorum confirms it, because a new leader's may lag. */
+  async confirmedEnd(id: PartitionId): Promise<Offset> {
+    return (await this.partition<'found'>(id, { type: 'confirm', barrier: true })).offset;
   }
 
   /** Makes retention wait for a topic's dead letters, also after the component has given that topic up. */

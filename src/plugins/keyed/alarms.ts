@@ -7,7 +7,7 @@ import { firstTimeOf } from './alarm-set.ts';
 import { DueIndex, NEVER } from './due-index.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';
-import { confirmedEnd, type Watermark } from './watermark.ts';
+import type { Watermark } from './watermark.ts';
 
 export class Alarms {
   readonly #tools: KeyedTools;
@@ -84,7 +84,7 @@ export class Alarms {
     if (isWaiting && this.#goal === undefined) {
       if (watermark.at < dueSince) await polled;
       const { at } = watermark;
-      if (at >= dueSince) this.#goal = { at, offset: await confirmedEnd(this.#tools.broker, partition) };
+      if (at >= dueSince) this.#goal = { at, offset: await this.#tools.broker.confirmedEnd(partition) };
     }
     if (this.#goal !== undefined && offset >= this.#goal.offset)
       [this.#handledTo, this.#goal] = [this.#goal.at, undefined];

@@ -23,7 +23,6 @@ import type { Cursor } from '../worker/tailer.ts';
 import { fence } from '../worker/transactional-offset-store.ts';
 import { commitGrowth, partitionRecordOf, SplitCursor } from './split-cursor.ts';
 import type { KeyedTools } from './tools.ts';
-import { confirmedEnd } from './watermark.ts';
 
 const POLL_MS = 100;
 const FENCED_AT_ONCE = 50;
@@ -147,7 +146,7 @@ export class Growth {
     if (repartition.partitions.length < growth.to)
       return (await this.#poll()).repartition.version !== repartition.version;
     await this.#fenceOthers(repartition);
-    const end = await confirmedEnd(broker, repartition.partitions[0] as PartitionId);
+    const end = await broker.confirmedEnd(repartition.partitions[0] as PartitionId);
     await commitGrowth(this.#tools, offsetStore, { ...growth, step: 'moving', end });
     return true;
   }
@@ -211,11 +210,10 @@ export class Growth {
   async #growthOf(state: Topic, index: number): Promise<PartitionGrowth | undefined> {
     const { broker } = this.#tools;
     const log = state.partitions[index] as PartitionId;
-    const find = async (at: 'begin' | 'end') => (await broker.partition<'found'>(log, { type: 'find', at })).offset;
     // A deposed or new leader could report an end that lacks the last transaction.
-    await confirmedEnd(broker, log);
-    const begin = await find('begin');
-    for (let [end, count] = [await find('end'), SEARCH_OFFSETS]; end > begin; count *= SEARCH_FACTOR) {
+    await broker.confirmedEnd(log);
+    const begin = await broker.offsetAt(log, 'begin');
+    for (let [end, count] = [await broker.offsetAt(log, 'end'), SEARCH_OFFSETS]; end > begin; count *= SEARCH_FACTOR) {
       const start = Math.max(begin, end - count) as Offset;
       let latest: Buffer | null | undefined;
       for (let offset = start; offset < end; ) {

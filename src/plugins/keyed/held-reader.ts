@@ -84,7 +84,7 @@ export class HeldReader {
       return { records: committedMessages(read, topic.name, index, offset), next: read.next };
     } catch (error) {
       if (faultOf(error).code !== 'OFFSET_OUT_OF_RANGE') throw error;
-      const { offset: begin } = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
+      const begin = await broker.offsetAt(id, 'begin');
       // The tailer would take the fault for its own, and read the partition again from its beginning.
       if (begin <= offset) throw new Error(`the log ends before the held offset ${offset}`);
       return { records: [], next: begin };

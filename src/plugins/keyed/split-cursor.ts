@@ -27,7 +27,6 @@ import type { Cursor } from '../worker/tailer.ts';
 import { textOf, withoutHeld } from './actor-store.ts';
 import { type Envelope, partitionOfActor, queuedOf, storedOf, unseal } from './envelope.ts';
 import type { KeyedTools } from './tools.ts';
-import { confirmedEnd } from './watermark.ts';
 
 /** A transaction takes no more entries of the store beyond this number or size. */
 const TRANSACTION_ENTRIES = 10_000;
@@ -113,7 +112,7 @@ export class SplitCursor implements Cursor {
 
   /** Records where the old messages end, because the copies of some will follow them in the same log. */
   async #begin(): Promise<void> {
-    const end = await confirmedEnd(this.#tools.broker, this.#partition.id);
+    const end = await this.#tools.broker.confirmedEnd(this.#partition.id);
     this.#record = { ...this.#record, growth: { ...this.#counts, step: 'moving', end } };
     await this.#commit(this.offset, new Map(), []);
   }

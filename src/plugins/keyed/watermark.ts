@@ -8,7 +8,7 @@
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
-import { type Broker, faultOf } from '../broker.ts';
+import { faultOf } from '../broker.ts';
 import type { KeyedTools } from './tools.ts';
 
 /** A source without a leader must not hold back the messages of the others for longer. */
@@ -21,10 +21,6 @@ interface Note {
   /** Of the partitions that are not known to be forwarded that far. */
   readonly ends: Map<PartitionId, number>;
 }
-
-/** Includes open transactions, behind which committed messages may wait. A quorum confirms it, because a new leader's may lag. */
-export const confirmedEnd = async (broker: Broker, partition: PartitionId): Promise<number> =>
-  (await broker.partition<'found'>(partition, { type: 'confirm', barrier: true })).offset;
 
 export class Watermark {
   /** On the monotonic clock. */
@@ -96,7 +92,7 @@ export class Watermark {
     for (let from = 0; from < sources.length; from += SOURCES_PER_STEP)
       await Promise.all(
         sources.slice(from, from + SOURCES_PER_STEP).map(async ({ id }) => {
-          const end = await confirmedEnd(this.#tools.broker, id);
+          const end = await this.#tools.broker.confirmedEnd(id);
           if (end > 0) ends.set(id, end);
         }),
       );

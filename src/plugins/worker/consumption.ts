@@ -147,9 +147,9 @@ export class Consumption implements TailedSource {
   async hasUnread(partition: LedPartition): Promise<boolean> {
     const { broker, plan } = this.tools;
     const { offset } = await findStart(broker, { ...plan, from: await this.#startOf(partition) }, partition, null);
-    const find = async (at: 'begin' | 'end'): Promise<Offset> =>
-      (await broker.partition<'found'>(partition.id, { type: 'find', at })).offset;
-    return Math.max(offset, await find('begin')) < (await find('end'));
+    return (
+      Math.max(offset, await broker.offsetAt(partition.id, 'begin')) < (await broker.offsetAt(partition.id, 'end'))
+    );
   }
 
   async #startOf(partition: LedPartition): Promise<StartAt> {

@@ -41,7 +41,7 @@ export async function firstStartOf(broker: Broker, plan: ConsumePlan): Promise<F
   );
   const ends: Record<PartitionId, Offset> = {};
   const finding = read.slice(0, ENDS_MAX).map(async (id) => {
-    ends[id] = (await broker.partition<'found'>(id, { type: 'find', at: 'end' })).offset;
+    ends[id] = await broker.offsetAt(id, 'end');
   });
   await Promise.race([Promise.allSettled(finding), setTimeout(ENDS_WAIT_MS, undefined, { ref: false })]);
   return state.update<FirstStart>('start', (other) =>

@@ -186,8 +186,8 @@ export function forwardedSource(broker: Broker, publisher: Publisher, manifest: 
     // The source of a promoted topic has routed the records that were copied.
     const copiedTo = topic.settings.engine === 'memory' ? 0 : (topic.origin?.copiedTo?.[index] ?? 0);
     if (current?.source !== id || current.offset < copiedTo || restartAt !== null || mayBeReset) {
-      const begin = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
-      const offset = Math.max(begin.offset, copiedTo) as Offset;
+      const begin = await broker.offsetAt(id, 'begin');
+      const offset = Math.max(begin, copiedTo) as Offset;
       const { producerId } = await broker.newProducer();
       current = await store({ source: id, producerId, offset, counts: {} }, current);
     }

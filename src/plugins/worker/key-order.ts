@@ -106,11 +106,8 @@ export class KeyOrder {
     const backlog = known?.from === from ? await known.look.catch(() => undefined) : undefined;
     if (backlog !== undefined) {
       if (backlog.end === undefined) return backlog;
-      const end = await this.#broker.partition<'found'>(topic.partitions[index] as PartitionId, {
-        type: 'find',
-        at: 'end',
-      });
-      if (end.offset <= backlog.end) return backlog;
+      const end = await this.#broker.offsetAt(topic.partitions[index] as PartitionId, 'end');
+      if (end <= backlog.end) return backlog;
     }
     const look = this.#look(topic, index, from);
     if (backlogs.has(index)) backlogs.set(index, { from, look });
@@ -126,8 +123,8 @@ export class KeyOrder {
       first: Number.POSITIVE_INFINITY,
       horizon: Number.NEGATIVE_INFINITY,
     };
-    const begin = await this.#broker.partition<'found'>(id, { type: 'find', at: 'begin' });
-    for (let offset = Math.max(from, begin.offset) as Offset; !Number.isFinite(backlog.first); ) {
+    const begin = await this.#broker.offsetAt(id, 'begin');
+    for (let offset = Math.max(from, begin) as Offset; !Number.isFinite(backlog.first); ) {
       const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax });
       for (const { key, timestamp } of committedMessages(read, name, index, offset)) {
         backlog.horizon = Math.max(backlog.horizon, timestamp);

@@ -48,7 +48,7 @@ export async function findStart(
   if (offset >= 0) return { offset, isCommitted: true, resetAt: resetTimeOf(parts[0]?.metadata) };
   if (typeof from === 'number') return { offset: from, isCommitted: false };
   const at = typeof from === 'string' ? from : from.since;
-  return { offset: (await broker.partition<'found'>(id, { type: 'find', at })).offset, isCommitted: false };
+  return { offset: await broker.offsetAt(id, at), isCommitted: false };
 }
 
 export async function openGroupOffsetStore(

@@ -77,8 +77,8 @@ export class RetriedRecords {
       this.#lastRead = { log, messages: (await this.#read(log, offset)).messages };
     const original = find();
     if (original !== undefined) return original;
-    const end = await this.#broker.partition<'found'>(log, { type: 'find', at: 'end' });
-    return offset < end.offset ? 'deleted' : undefined;
+    const end = await this.#broker.offsetAt(log, 'end');
+    return offset < end ? 'deleted' : undefined;
   }
 
   /** Null unless the group has committed an offset in the topic, or has a member that reads it. */
@@ -102,8 +102,8 @@ export class RetriedRecords {
     let reads = 0;
     for (const [index, log] of topic.partitions.entries()) {
       const own = committed?.parts.find((part) => part.topic === topic.id && part.partition === index);
-      const begin = await broker.partition<'found'>(log, { type: 'find', at: 'begin' });
-      const first = Math.max(begin.offset, own?.offset ?? 0);
+      const begin = await broker.offsetAt(log, 'begin');
+      const first = Math.max(begin, own?.offset ?? 0);
       for (let offset = first; offset === first || reads++ < SEARCH_READS_MAX; ) {
         const { messages, next } = await this.#read(log, offset);
         if (next <= offset) break;

@@ -170,14 +170,12 @@ export class SinkCursor implements Cursor {
     const { id, topic, index } = this.#partition;
     const { offset, resetAt, store: committed } = this.#offsetStore;
     if (topic.name === this.#tools.plan.retryTopic) await this.#holds.takeOver();
-    const find = async (at: 'begin' | 'end'): Promise<Offset> =>
-      (await broker.partition<'found'>(id, { type: 'find', at })).offset;
-    const [begin, end] = await Promise.all([find('begin'), find('end')]);
+    const [begin, end] = await Promise.all([broker.offsetAt(id, 'begin'), broker.offsetAt(id, 'end')]);
     const store = committed && new StoreView(committed, new Map(), () => undefined);
     const opened = {
       ...{ topic: topic.name, partition: index, topicId: `${topic.id}-${topic.createdAt}`, offset, begin, end },
       resetAt,
-      confirmEnd: async () => (await broker.partition<'found'>(id, { type: 'confirm', barrier: true })).offset,
+      confirmEnd: () => broker.confirmedEnd(id),
       isCompacted: topic.settings.cleanup.includes('compact'),
       firstMessage: (from: number, until: number) => this.#firstMessage(from as Offset, until),
       get store() {
@@ -205,8 +203,8 @@ export class SinkCursor implements Cursor {
   async #firstMessage(from: Offset, until: number): Promise<ReceivedMessage | undefined> {
     const { broker } = this.#tools;
     const { id, topic, index } = this.#partition;
-    const begin = await broker.partition<'found'>(id, { type: 'find', at: 'begin' });
-    for (let offset = Math.max(from, begin.offset) as Offset; offset < until; ) {
+    const begin = await broker.offsetAt(id, 'begin');
+    for (let offset = Math.max(from, begin) as Offset; offset < until; ) {
       const read = await broker.partition<'records'>(id, { type: 'read', offset, bytesMax: LOOK_BYTES_MAX });
       const [message] = committedMessages(read, topic.name, index, offset);
       if (message !== undefined) return message.offset < until ? message : undefined;

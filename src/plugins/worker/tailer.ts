@@ -184,9 +184,7 @@ export class Tailer {
     while (this.#isTailed(partition)) {
       try {
         progress.queuesFor('its committed offset and state');
-        const restartAt = isOutOfRange
-          ? (await this.#broker.partition<'found'>(id, { type: 'find', at: 'begin' })).offset
-          : null;
+        const restartAt = isOutOfRange ? await this.#broker.offsetAt(id, 'begin') : null;
         if (cursor && restartAt !== null && restartAt > cursor.offset)
           this.#source.missed?.(partition, cursor.offset, restartAt);
         const opened = await this.#source.open(partition, restartAt);

@@ -12,13 +12,7 @@ export async function topicReaderOf(broker: Broker, name: string): Promise<Topic
     isCompacted: topic.settings.cleanup.includes('compact'),
     expires: topic.settings.cleanup.includes('delete'),
     partitions: topic.partitions.map((id, index) => ({
-      async find(at) {
-        const request =
-          at === 'end'
-            ? ({ type: 'confirm', barrier: true } as const)
-            : ({ type: 'find', at: at as Timestamp } as const);
-        return (await broker.partition<'found'>(id, request)).offset;
-      },
+      find: (at) => (at === 'end' ? broker.confirmedEnd(id) : broker.offsetAt(id, at as Timestamp)),
       async read(from) {
         const offset = from as Offset;
         const read = await broker.partition<'records'>(id, { type: 'read', offset, bytesMax: MIB });

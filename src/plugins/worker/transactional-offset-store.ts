@@ -14,6 +14,7 @@ import { CallboardError } from '../../client/errors.ts';
 import type { Writer } from '../../core/transaction/decide.ts';
 import { TRANSACTIONAL_FLAG } from '../../model/batch.ts';
 import { stampTime } from '../../model/batch-policy.ts';
+import { appendTo } from '../../model/collections.ts';
 import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { STORE_SOURCE } from '../../model/plugins.ts';
@@ -171,12 +172,12 @@ export class Task {
   async #restore(topic: Topic, log: PartitionId): Promise<void> {
     const { broker } = this.#tools;
     if (this.#state?.log !== log) {
-      const { offset } = await broker.partition<'found'>(log, { type: 'find', at: 'begin' });
+      const offset = await broker.offsetAt(log, 'begin');
       this.#state = { topic, log, values: this.#tools.meter?.create() ?? new Map(), readTo: offset };
     }
     const state = this.#state;
     // A deposed or new leader could report an end that lacks the last transaction.
-    const { offset: end } = await broker.partition<'found'>(log, { type: 'confirm', barrier: true });
+    const end = await broker.confirmedEnd(log);
     while (state.readTo < end) {
       const read = await broker.partition<'records'>(log, { type: 'read', offset: state.readTo, bytesMax: MIB });
       if (read.next <= state.readTo) throw new CallboardError('UNAVAILABLE', `${topic.name} has an open transaction`);
@@ -214,7 +215,7 @@ export class Task {
     const byLog = new Map<PartitionId, Output[]>();
     for (const output of outputs) {
       if (output.log === state?.log) throw new Error(`a plugin cannot publish to its state topic, ${state.topic.name}`);
-      if (byLog.get(output.log)?.push(output) === undefined) byLog.set(output.log, [output]);
+      appendTo(byLog, output.log, output);
     }
     const stageOffset = async (): Promise<void> => {
       const { parts } = await broker.group({
@@ -240,7 +241,7 @@ export class Task {
   async #lock(writer: Writer, topic: Topic, log: PartitionId): Promise<void> {
     const own = ((await this.#append(writer, topic, log, recordsOf(new Map([['lock', '']])))) as Offset) - 1;
     for (;;) {
-      const { offset: stable } = await this.#tools.broker.partition<'found'>(log, { type: 'find', at: 'end' });
+      const stable = await this.#tools.broker.offsetAt(log, 'end');
       if (stable >= own) return;
       await setTimeout(Math.min(LOCK_WAIT_MS_MAX, OPEN_TRANSACTION_WAIT_MS + own - stable));
     }

@@ -66,7 +66,7 @@ export class ForeignRecords {
 
   /** Returns undefined if the log is not read by `endAt`, or if the answer depends on an open transaction. */
   async review(log: TargetLog, endAt: number): Promise<Review | undefined> {
-    const end = await this.#endOf(log);
+    const end = await this.#broker.confirmedEnd(log.id);
     const stable = await this.#catchUp(log, end, endAt);
     if (stable === undefined) return undefined;
     const written = new Set<string>();
@@ -92,7 +92,7 @@ export class ForeignRecords {
   /** @param exposed the places whose next record from this transaction may be a derived one. */
   async #confirm(log: TargetLog, from: Offset, derived: ReadonlySet<string>, exposed: Set<string>): Promise<void> {
     const taken = new Set<string>();
-    await this.#scan(log, from, await this.#endOf(log), (place, isForeign) => {
+    await this.#scan(log, from, await this.#broker.confirmedEnd(log.id), (place, isForeign) => {
       if (!derived.has(place)) return;
       if (!isForeign && taken.has(place))
         throw new CallboardError('UNAVAILABLE', `another writer has just taken a former key in ${log.topic}`);
@@ -104,8 +104,8 @@ export class ForeignRecords {
   /** Reads the committed records up to `end` or the first open transaction, and returns the offset after them. */
   async #catchUp(log: TargetLog, end: Offset, endAt: number): Promise<Offset | undefined> {
     const { id, topic, partition } = log;
-    const begin = await this.#broker.partition<'found'>(id, { type: 'find', at: 'begin' });
-    const next = (): Offset => Math.max(begin.offset, this.#next.get(id) ?? 0) as Offset;
+    const begin = await this.#broker.offsetAt(id, 'begin');
+    const next = (): Offset => Math.max(begin, this.#next.get(id) ?? 0) as Offset;
     do {
       const offset = next();
       const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax: MIB });
@@ -166,9 +166,5 @@ export class ForeignRecords {
   /** It covers the value, because a client that edits a record may copy its headers. */
   #signatureOf(value: Uint8Array): string {
     return `${this.#writer} ${crc32c(value).toString(16)}`;
-  }
-
-  async #endOf({ id }: TargetLog): Promise<Offset> {
-    return (await this.#broker.partition<'found'>(id, { type: 'confirm', barrier: true })).offset;
   }
 }

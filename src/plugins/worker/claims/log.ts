@@ -200,10 +200,7 @@ export class ClaimLog {
 
   async #read(state: Topic, endAt: number): Promise<View | undefined> {
     const log = state.partitions[CLAIMS] as PartitionId;
-    const [{ offset: begin }, { offset: end }] = await Promise.all([
-      this.#broker.partition<'found'>(log, { type: 'find', at: 'begin' }),
-      this.#broker.partition<'found'>(log, { type: 'confirm', barrier: true }),
-    ]);
+    const [begin, end] = await Promise.all([this.#broker.offsetAt(log, 'begin'), this.#broker.confirmedEnd(log)]);
     let view = this.#view;
     if (view?.foreign.isFull) view.isFull = true;
     // An idle node may have missed tombstones, and a full table may hold expired claims.

@@ -269,8 +269,7 @@ export class Connector {
     const places = led.map(({ topic, index }) => ({ topic: topic.id, partition: index }));
     const { parts } = await broker.group({ call: 'committed', group, places });
     const lags = led.map(async ({ id }, index) => {
-      const find = async (at: 'begin' | 'end') => (await broker.partition<'found'>(id, { type: 'find', at })).offset;
-      const [begin, end] = await Promise.all([find('begin'), find('end')]);
+      const [begin, end] = await Promise.all([broker.offsetAt(id, 'begin'), broker.offsetAt(id, 'end')]);
       const committed = parts[index]?.offset ?? -1;
       return Math.max(0, end - Math.max(begin, committed < 0 && start === 'end' ? end : committed));
     });
