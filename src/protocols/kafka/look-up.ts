@@ -4,14 +4,21 @@ import type { TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { ResolveRequest } from '../../requests/request.ts';
-import { ask, type HandlerSteps } from './handler-steps.ts';
+import { ask, type HandlerSteps, zip } from './handler-steps.ts';
 
-/** Returns results in the order of `names`. `create` creates missing topics if auto-creation is enabled. */
-export function lookUp(names: readonly string[], create: boolean): HandlerSteps<readonly Result<Topic>[]> {
-  return inPortions(names, (some) => ({ call: 'resolve', names: some, create }));
+/** Pairs each entry of a request with the topic that it names. */
+export function* lookUp<Entry>(
+  entries: readonly Entry[],
+  nameOf: (entry: Entry) => string,
+): HandlerSteps<[Entry, Result<Topic>][]> {
+  const found = yield* inPortions(entries.map(nameOf), (names) => ({ call: 'resolve', names, create: false }));
+  return zip(entries, found);
 }
 
-/** Like {@link lookUp}, but also finds `__consumer_offsets`. Not for requests that change a topic. */
+/**
+ * Returns results in the order of `names`. It also finds `__consumer_offsets`, so it is not for requests that change a
+ * topic. `create` creates missing topics if auto-creation is enabled.
+ */
 export function lookUpReadable(names: readonly string[], create: boolean): HandlerSteps<readonly Result<Topic>[]> {
   return inPortions(names, (some) => ({ call: 'resolve', names: some, create, internal: true }));
 }

@@ -9,7 +9,7 @@ import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import { checkName, type Topic } from '../../model/topic.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errorOf, errors } from './faults.ts';
-import type { HandlerSteps } from './handler-steps.ts';
+import { type HandlerSteps, zip } from './handler-steps.ts';
 import { lookUpIds, lookUpReadable } from './look-up.ts';
 import { TopicIds } from './topic-ids.ts';
 
@@ -68,29 +68,6 @@ export class TopicNames {
     this.#known.delete(name);
   }
 
-  /** Resolves names to ids, looking up those that are not cached. */
-  *resolve(names: Iterable<string>, create: boolean): HandlerSteps<ReadonlyMap<string, Result<TopicId>>> {
-    const found = new Map<string, Result<TopicId>>();
-    const unknown: string[] = [];
-    for (const name of new Set(names)) {
-      const known = this.#known.get(name);
-      if (known === undefined) unknown.push(name);
-      else found.set(name, { ok: true, value: known });
-    }
-    if (unknown.length === 0) return found;
-    const topics = yield* lookUpReadable(unknown, create);
-    unknown.forEach((name, index) => {
-      found.set(name, this.#take(topics[index] ?? failed('INTERNAL', 'topic lookup returned no result')));
-    });
-    return found;
-  }
-
-  #take(topic: Result<Topic>): Result<TopicId> {
-    if (!topic.ok) return topic;
-    this.remember(topic.value);
-    return { ok: true, value: topic.value.id };
-  }
-
   /**
    * Resolves topic references to internal ids, in order. The last argument bypasses the cache, for requests in which
    * the stale id of a recreated topic would go unnoticed.
@@ -100,11 +77,14 @@ export class TopicNames {
     if (refresh) for (const { name } of topics) this.forget(name);
     const known = topics.map(({ name }) => this.#known.get(name));
     if (!known.includes(undefined)) return known.map((topic) => ({ ok: true, value: topic as TopicId }));
-    const found = yield* this.resolve(
-      topics.map(({ name }) => name),
-      false,
-    );
-    return topics.map(({ name }) => found.get(name) ?? failed('INTERNAL', 'topic lookup returned no result'));
+    const unknown = [...new Set(topics.flatMap(({ name }, index) => (known[index] === undefined ? name : [])))];
+    const found = new Map(zip(unknown, yield* lookUpReadable(unknown, false)));
+    for (const topic of found.values()) if (topic.ok) this.remember(topic.value);
+    return topics.map(({ name }, index) => {
+      const topic = found.get(name);
+      if (topic === undefined) return ok(known[index] as TopicId);
+      return topic.ok ? ok(topic.value.id) : topic;
+    });
   }
 
   /** Like `locate`, but also returns leader epochs. Costs an extra lookup for topics that are not cached. */

@@ -5,9 +5,10 @@
 
 import { type AddPartitionsToTxnRequest, addPartitionsToTxn } from '../calls/add-partitions-to-txn.ts';
 import { errors } from '../faults.ts';
-import { ask, type HandlerSteps } from '../handler-steps.ts';
+import { ask } from '../handler-steps.ts';
+import { resolvePartitions } from '../requested-partitions.ts';
 import { type Peer, service } from '../service.ts';
-import { resolvePartitions } from '../transactional.ts';
+import { transactionError } from '../transactional.ts';
 
 const BATCHED_SINCE = 4;
 const FENCED_SINCE = 2;
@@ -38,19 +39,19 @@ function single(request: AddPartitionsToTxnRequest): Transaction {
   };
 }
 
-function* join(one: Transaction, peer: Peer, version: number): HandlerSteps<TopicResults> {
+function* join(one: Transaction, peer: Peer, version: number) {
   const { transactionalId: transaction, producerId: producer, producerEpoch: epoch, verifyOnly: verify, topics } = one;
-  const { named, answers: responses } = yield* resolvePartitions(topics, peer);
+  const { topics: responses, places, settle } = yield* resolvePartitions(topics, peer);
   const all = responses.flatMap(({ partitions }) => partitions);
   const isLost = all.some(({ errorCode }) => errorCode !== errors.NONE);
   if (!isLost && all.length > 0) {
-    const { places } = named;
     const identity = { transaction, producer, epoch };
     const joined = yield* ask<'joinTransaction'>({ call: 'joinTransaction', ...identity, places, groups: [], verify });
-    named.settle((index) => {
-      const code = joined.ok ? joined.value.parts[index]?.fault : joined.fault;
-      return code === undefined ? null : { code };
-    }, version >= FENCED_SINCE);
+    settle(joined, (cause, topic) =>
+      cause.code === 'UNKNOWN_TOPIC' || cause.code === 'UNKNOWN_PARTITION'
+        ? peer.topics.errorOf(cause, topic, false)
+        : transactionError(cause, version >= FENCED_SINCE),
+    );
   }
   // If any partition is unknown, none of the others was added.
   if (all.some(({ errorCode }) => errorCode === errors.UNKNOWN_TOPIC_OR_PARTITION))
@@ -58,14 +59,9 @@ function* join(one: Transaction, peer: Peer, version: number): HandlerSteps<Topi
       if (response.errorCode !== errors.UNKNOWN_TOPIC_OR_PARTITION) response.errorCode = errors.OPERATION_NOT_ATTEMPTED;
   return responses.map(({ name, partitions }) => ({
     name,
-    resultsByPartition: partitions.map(({ partition, errorCode }) => ({
-      partitionIndex: partition,
+    resultsByPartition: partitions.map(({ partitionIndex, errorCode }) => ({
+      partitionIndex,
       partitionErrorCode: errorCode,
     })),
   }));
 }
-
-type TopicResults = {
-  readonly name: string;
-  readonly resultsByPartition: { readonly partitionIndex: number; readonly partitionErrorCode: number }[];
-}[];

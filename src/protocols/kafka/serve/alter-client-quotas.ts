@@ -4,10 +4,11 @@
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { QuotaChange } from '../../../model/quota.ts';
+import { controllerErrorFields } from '../acls.ts';
 import { type AlterClientQuotasRequest, alterClientQuotas } from '../calls/alter-client-quotas.ts';
 import { checkQuota, clientOf, isQuotaKey, quotaKeys } from '../config/quota-entities.ts';
-import { controllerErrorOf, errors } from '../faults.ts';
-import { resultOf } from '../handler-steps.ts';
+import { errors } from '../faults.ts';
+import { askEach } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { service } from '../service.ts';
 
@@ -15,18 +16,16 @@ type Entry = AlterClientQuotasRequest['entries'][number];
 
 export const serveAlterClientQuotas = service(alterClientQuotas, function* ({ entries: requested, validateOnly }) {
   const duplicates = findDuplicates(requested.map(keyOf));
-  const entries = uniqueBy(requested, keyOf);
-  const changes = entries.map((entry) => (duplicates.has(keyOf(entry)) ? DUPLICATE_ENTITY : changeOf(entry)));
-  const valid = changes.flatMap((change) => (change.ok ? [change.value] : []));
-  const replies =
-    valid.length === 0 ? [] : yield valid.map((change) => ({ call: 'alterQuota' as const, change, validateOnly }));
-  let next = 0;
+  const entries = uniqueBy(requested, keyOf).map((entry) => ({
+    entity: entry.entity,
+    change: duplicates.has(keyOf(entry)) ? DUPLICATE_ENTITY : changeOf(entry),
+  }));
+  const valid = entries.flatMap(({ change }) => (change.ok ? [change.value] : []));
+  const outcomes = new Map(yield* askEach(valid, (change) => ({ call: 'alterQuota', change, validateOnly })));
   return {
-    entries: entries.map(({ entity }, index) => {
-      const change = changes[index];
-      const outcome = change?.ok === true ? resultOf<'alterQuota'>('alterQuota', replies[next++]) : change;
-      if (outcome === undefined || outcome.ok) return { errorCode: errors.NONE, entity };
-      return { errorCode: controllerErrorOf(outcome.fault.code), errorMessage: outcome.fault.message, entity };
+    entries: entries.map(({ entity, change }) => {
+      const outcome = (change.ok && outcomes.get(change.value)) || change;
+      return { entity, ...(outcome.ok ? { errorCode: errors.NONE } : controllerErrorFields(outcome.fault)) };
     }),
   };
 });

@@ -24,7 +24,7 @@ import { shareChangeOf } from '../config/share-configs.ts';
 import { throttleChangeOf, throttleConfigNames } from '../config/throttle-configs.ts';
 import { controllerErrorOf, coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, askEach, type HandlerSteps, zip } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { findDuplicates } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
@@ -143,14 +143,8 @@ function* listsOf(
 }
 
 function* listsOfTopics(requested: readonly Resource[]): HandlerSteps<(readonly [string, List])[]> {
-  if (requested.length === 0) return [];
-  const found = yield* lookUp(
-    requested.map(({ resourceName }) => resourceName),
-    false,
-  );
-  return requested.flatMap((one, index): (readonly [string, List])[] => {
-    const topic = found[index];
-    if (topic === undefined) return [];
+  const found = yield* lookUp(requested, ({ resourceName }) => resourceName);
+  return found.flatMap(([one, topic]): (readonly [string, List])[] => {
     if (topic.ok) return [[keyOf(one), ok((name) => configValue(topic.value, name))]];
     // An unknown topic is reported by the alter step. Other failures must not be mistaken for an empty list.
     return topic.fault.code === 'UNKNOWN_TOPIC' ? [] : [[keyOf(one), topic]];
@@ -181,11 +175,9 @@ function valueGiven({ name, configOperation, value }: Operation, list: List): Re
 function* alter(changes: readonly Change[], validateOnly: boolean, peer: Peer): HandlerSteps<readonly ResponseEntry[]> {
   const planned = changes.map((change) => plan(change, peer));
   const valid = planned.filter((one): one is ValidChange => 'call' in one);
-  const outcomes = new Map<ValidChange, Fault | undefined>();
-  yield* execute(valid, validateOnly, outcomes);
-  return changes.map((change, index) => {
-    const one = planned[index];
-    if (one === undefined || !('call' in one)) return one ?? response(change, errors.UNKNOWN_SERVER_ERROR, null);
+  const outcomes = yield* execute(valid, validateOnly);
+  return zip(changes, planned).map(([change, one]) => {
+    if (!('call' in one)) return one;
     const fault = outcomes.get(one);
     const code = fault === undefined ? errors.NONE : codeOf(one, fault);
     return response(change, code, fault?.message ?? null);
@@ -263,11 +255,8 @@ function codeOf(one: ValidChange, cause: Fault): number {
 }
 const faultOf = (result: Result<unknown>): Fault | undefined => (result.ok ? undefined : result.fault);
 
-function* execute(
-  valid: readonly ValidChange[],
-  validateOnly: boolean,
-  outcomes: Map<ValidChange, Fault | undefined>,
-): HandlerSteps<void> {
+function* execute(valid: readonly ValidChange[], validateOnly: boolean) {
+  const outcomes = new Map<ValidChange, Fault | undefined>();
   const checked: ValidChange[] = [];
   for (const one of valid) {
     // Checked first, so that an invalid setting leaves the resource's other configs unchanged.
@@ -275,12 +264,9 @@ function* execute(
     if (fault === undefined) checked.push(one);
     else outcomes.set(one, fault);
   }
-  if (checked.length === 0) return;
-  const replies = yield checked.map((one) => ({ ...one, validateOnly }));
-  for (const [index, one] of checked.entries()) {
-    const result = resultOf(one.call, replies[index]);
+  for (const [one, result] of yield* askEach(checked, (one) => ({ ...one, validateOnly })))
     outcomes.set(one, faultOf(result.ok ? yield* finish(one, validateOnly) : result));
-  }
+  return outcomes;
 }
 
 function* alterSettings(changes: readonly SettingChange[], validateOnly: boolean): HandlerSteps<Result<unknown>> {

@@ -4,7 +4,7 @@ import { CLUSTER } from '../../../model/access.ts';
 import type { Result } from '../../../model/faults.ts';
 import type { NodeId, PartitionId } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
-import { errorFields } from '../acls.ts';
+import { controllerErrorFields, errorFields } from '../acls.ts';
 import {
   type AlterPartitionReassignmentsRequest,
   type AlterPartitionReassignmentsResponse,
@@ -25,17 +25,13 @@ export const serveAlterPartitionReassignments = service(
   function* ({ topics, allowReplicationFactorChange }, { broker, access }) {
     const denied = access.authorize('alter', CLUSTER);
     if (denied !== null) return { ...errorFields(denied), responses: [] };
-    const found = yield* lookUp(
-      topics.map(({ name }) => name),
-      false,
-    );
+    const found = yield* lookUp(topics, ({ name }) => name);
     const moves: { partition: PartitionId; replicas: readonly NodeId[] }[] = [];
-    const responses = topics.map(({ name, partitions }, index) => ({
+    const responses = found.map(([{ name, partitions }, topic]) => ({
       name,
       partitions: partitions.map((requested) => {
-        const topic = found[index];
         const entry = validate(requested, topic, broker, allowReplicationFactorChange);
-        const partition = topic?.ok ? topic.value.partitions[requested.partitionIndex] : undefined;
+        const partition = topic.ok ? topic.value.partitions[requested.partitionIndex] : undefined;
         if (entry.errorCode === errors.NONE && partition !== undefined)
           moves.push({ partition, replicas: (requested.replicas ?? []) as NodeId[] });
         return entry;
@@ -43,8 +39,7 @@ export const serveAlterPartitionReassignments = service(
     }));
     if (broker.topology !== undefined && moves.length > 0) {
       const changed = yield* ask<'changeCluster'>({ call: 'changeCluster', change: { kind: 'move', moves } });
-      if (!changed.ok)
-        return { errorCode: controllerErrorOf(changed.fault.code), errorMessage: changed.fault.message, responses: [] };
+      if (!changed.ok) return { ...controllerErrorFields(changed.fault), responses: [] };
     }
     return { allowReplicationFactorChange, errorCode: errors.NONE, responses };
   },
@@ -52,12 +47,11 @@ export const serveAlterPartitionReassignments = service(
 
 function validate(
   { partitionIndex, replicas }: RequestEntry,
-  topic: Result<Topic> | undefined,
+  topic: Result<Topic>,
   broker: Broker,
   mayResize: boolean,
 ): ResponseEntry {
   const response = (errorCode: number, errorMessage: string | null) => ({ partitionIndex, errorCode, errorMessage });
-  if (topic === undefined) return response(errors.UNKNOWN_SERVER_ERROR, null);
   if (!topic.ok) return response(controllerErrorOf(topic.fault.code), topic.fault.message);
   const { name, partitions } = topic.value;
   if (partitions[partitionIndex] === undefined)

@@ -17,21 +17,19 @@ export const serveAlterReplicaLogDirs = service(alterReplicaLogDirs, function* (
       targets.set(name, paths);
       for (const partition of partitions) paths.set(partition, path);
     }
-  const found = yield* lookUp([...targets.keys()], false);
+  const found = yield* lookUp([...targets], ([name]) => name);
   const denied = access.authorize('alter', CLUSTER) && errors.CLUSTER_AUTHORIZATION_FAILED;
-  const results = [...targets].map(([topicName, paths], index) => ({
+  const results = found.map(([[topicName, paths], topic]) => ({
     topicName,
     partitions: [...paths].map(([partitionIndex, path]) => ({
       partitionIndex,
-      errorCode:
-        denied ?? (path === broker.logDir ? checkReplica(found[index], partitionIndex) : errors.LOG_DIR_NOT_FOUND),
+      errorCode: denied ?? (path === broker.logDir ? checkReplica(topic, partitionIndex) : errors.LOG_DIR_NOT_FOUND),
     })),
   }));
   return { results };
 });
 
-function checkReplica(topic: Result<Topic> | undefined, partition: number): ErrorCode {
-  if (topic?.ok === false && topic.fault.code !== 'UNKNOWN_TOPIC') return errorOf(topic.fault.code);
-  const exists = topic?.ok === true && topic.value.partitions[partition] !== undefined;
-  return exists ? errors.NONE : errors.REPLICA_NOT_AVAILABLE;
+function checkReplica(topic: Result<Topic>, partition: number): ErrorCode {
+  if (!topic.ok && topic.fault.code !== 'UNKNOWN_TOPIC') return errorOf(topic.fault.code);
+  return topic.ok && topic.value.partitions[partition] !== undefined ? errors.NONE : errors.REPLICA_NOT_AVAILABLE;
 }

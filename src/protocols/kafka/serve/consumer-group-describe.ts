@@ -3,12 +3,10 @@
  */
 import type { Result } from '../../../model/faults.ts';
 import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../../requests/classic.ts';
-import { operationsOn } from '../acls.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
-import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
-import { resultOf } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
+import { inspectGroups } from './describe-groups.ts';
 
 export const CONSUMER_STATES: Readonly<Record<ConsumerReport['state'], string>> = {
   empty: 'Empty',
@@ -25,17 +23,8 @@ type ResponseEntry = ConsumerGroupDescribeResponse['groups'][number];
 type MemberResponse = ResponseEntry['members'][number];
 
 export const serveConsumerGroupDescribe = service(consumerGroupDescribe, function* (request, peer) {
-  const { groupIds, includeAuthorizedOperations } = request;
-  const replies = groupIds.length === 0 ? [] : yield groupIds.map((group) => ({ call: 'inspectGroup', group }));
-  return {
-    groups: groupIds.map((group, index) => {
-      const described = response(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), peer);
-      const authorizedOperations = includeAuthorizedOperations
-        ? operationsOn(peer.access, 'group', group)
-        : NO_OPERATIONS;
-      return described.errorCode === errors.NONE ? { ...described, authorizedOperations } : described;
-    }),
-  };
+  const describe = (group: string, found: Result<InspectGroupReply>) => response(group, found, peer);
+  return { groups: yield* inspectGroups(request.groupIds, request.includeAuthorizedOperations, peer, describe) };
 });
 
 function response(groupId: string, found: Result<InspectGroupReply>, peer: Peer): ResponseEntry {

@@ -10,7 +10,7 @@ import {
   createPartitions,
 } from '../calls/create-partitions.ts';
 import { creationErrorOf, errors } from '../faults.ts';
-import { resultOf } from '../handler-steps.ts';
+import { askEach } from '../handler-steps.ts';
 import { lookUp } from '../look-up.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
@@ -23,42 +23,29 @@ export const serveCreatePartitions = service(createPartitions, function* (reques
   const { validateOnly } = request;
   const duplicates = findDuplicates(request.topics.map(({ name }) => name));
   const topics = uniqueBy(request.topics, ({ name }) => name);
-  const found = yield* lookUp(
-    topics.map(({ name }) => name),
-    false,
-  );
-  const results = topics.map((requested, index) =>
-    duplicates.has(requested.name)
-      ? refused(requested.name, errors.INVALID_REQUEST, 'duplicate topic in the request')
-      : validate(requested, found[index], peer),
-  );
-  const valid = topics.filter((_asked, index) => results[index]?.errorCode === errors.NONE);
-  if (valid.length === 0) return { results };
-  const replies = yield valid.map(({ name, count, assignments }) => ({
-    call: 'alterTopic' as const,
+  const results = new Map<RequestEntry, ResponseEntry>();
+  for (const [one, topic] of yield* lookUp(topics, ({ name }) => name))
+    results.set(
+      one,
+      duplicates.has(one.name)
+        ? refused(one.name, errors.INVALID_REQUEST, 'duplicate topic in the request')
+        : validate(one, topic, peer),
+    );
+  const valid = topics.filter((one) => results.get(one)?.errorCode === errors.NONE);
+  const outcomes = yield* askEach(valid, ({ name, count, assignments }) => ({
+    call: 'alterTopic',
     name,
     partitions: count,
     settings: {},
     ...(assignments === null ? {} : { assignments: assignments.map(({ brokerIds }) => brokerIds as NodeId[]) }),
     validateOnly,
   }));
-  let next = 0;
-  return {
-    results: results.map((result) => {
-      if (result.errorCode !== errors.NONE) return result;
-      const altered = resultOf<'alterTopic'>('alterTopic', replies[next++]);
-      return altered.ok ? result : fromFault(result.name, altered.fault);
-    }),
-  };
+  for (const [one, altered] of outcomes) if (!altered.ok) results.set(one, fromFault(one.name, altered.fault));
+  return { results: [...results.values()] };
 });
 
-function validate(
-  { name, count, assignments }: RequestEntry,
-  topic: Result<Topic> | undefined,
-  { broker }: Peer,
-): ResponseEntry {
-  if (topic?.ok !== true)
-    return topic === undefined ? refused(name, errors.UNKNOWN_SERVER_ERROR, null) : fromFault(name, topic.fault);
+function validate({ name, count, assignments }: RequestEntry, topic: Result<Topic>, { broker }: Peer): ResponseEntry {
+  if (!topic.ok) return fromFault(name, topic.fault);
   const had = topic.value.partitions.length;
   if (count <= had)
     return refused(

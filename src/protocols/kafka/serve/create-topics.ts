@@ -1,6 +1,6 @@
 /** CreateTopics: creates topics, or only validates the request. */
 
-import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
+import type { Fault } from '../../../model/faults.ts';
 import type { NodeId } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
@@ -11,7 +11,7 @@ import { NO_UUID } from '../codec/reader.ts';
 import { settingsOf } from '../config/configs.ts';
 import { askDefaults, type Defaults, showConfigs } from '../config/default-configs.ts';
 import { creationErrorOf, type ErrorName, errors } from '../faults.ts';
-import { type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { askEach } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import type { Broker } from '../service.ts';
 import { type Peer, service } from '../service.ts';
@@ -35,20 +35,26 @@ const fromFault = (cause: Fault): Rejection => new Rejection(creationErrorOf(cau
 export const serveCreateTopics = service(createTopics, function* ({ topics: requested, validateOnly }, peer) {
   const duplicates = findDuplicates(requested.map(({ name }) => name));
   const topics = uniqueBy(requested, ({ name }) => name);
-  const plans = topics.map((one) =>
-    duplicates.has(one.name) ? rejection('INVALID_REQUEST', 'duplicate topic in the request') : plan(one, peer),
-  );
+  const responses = new Map<string, ResponseEntry>();
+  const requests: CreateTopicRequest[] = [];
+  for (const one of topics) {
+    const planned = duplicates.has(one.name)
+      ? rejection('INVALID_REQUEST', 'duplicate topic in the request')
+      : plan(one, peer);
+    if (planned instanceof Rejection) responses.set(one.name, refused(one.name, planned));
+    else requests.push({ ...planned, validateOnly });
+  }
   const defaults = yield* askDefaults(peer.broker);
-  const result = defaults.ok ? yield* create(plans, validateOnly) : plans.map(() => defaults);
-  let next = 0;
-  const responses = topics.map(({ name }, index): ResponseEntry => {
-    const plan = plans[index];
-    if (plan === undefined || plan instanceof Rejection) return refused(name, plan);
-    const topic = result[next++];
-    if (topic?.ok === true && defaults.ok) return created(topic.value, validateOnly, defaults.value, peer);
-    return refused(name, topic?.ok === false ? fromFault(topic.fault) : undefined);
-  });
-  return { topics: responses };
+  if (!defaults.ok) for (const { name } of requests) responses.set(name, refused(name, fromFault(defaults.fault)));
+  else
+    for (const [{ name }, result] of yield* askEach(requests, (request) => request))
+      responses.set(
+        name,
+        result.ok
+          ? created(result.value.topic, validateOnly, defaults.value, peer)
+          : refused(name, fromFault(result.fault)),
+      );
+  return { topics: topics.flatMap(({ name }) => responses.get(name) ?? []) };
 });
 
 function plan(requested: RequestEntry, { broker }: Peer): CreateTopicRequest | Rejection {
@@ -110,20 +116,7 @@ function assigned({ assignments, numPartitions, replicationFactor }: RequestEntr
   return error === null ? numbers.length : rejection('INVALID_REPLICA_ASSIGNMENT', error);
 }
 
-function* create(
-  plans: readonly (CreateTopicRequest | Rejection)[],
-  validateOnly: boolean,
-): HandlerSteps<readonly Result<Topic>[]> {
-  const requests = plans.flatMap((plan) => (plan instanceof Rejection ? [] : [{ ...plan, validateOnly }]));
-  const replies = requests.length === 0 ? [] : yield requests;
-  return requests.map((_request, index) => {
-    const result = resultOf<'createTopic'>('createTopic', replies[index]);
-    return result.ok ? ok(result.value.topic) : result;
-  });
-}
-
-function refused(name: string, cause: Rejection | undefined): ResponseEntry {
-  const { code, message } = cause ?? fromFault(fault('INTERNAL', 'topic creation returned no result'));
+function refused(name: string, { code, message }: Rejection): ResponseEntry {
   // `configs` is empty, not null: some clients iterate over it before checking the error.
   return { name, topicId: NO_UUID, errorCode: code, errorMessage: message, configs: [] };
 }

@@ -1,12 +1,12 @@
 /**
  * DeleteTopics: deletes topics by name or id. A topic that appears twice, in either form, gets a single error entry.
  */
-import { failed, ok, type Result } from '../../../model/faults.ts';
+import { ok, type Result } from '../../../model/faults.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { type DeleteTopicsResponse, deleteTopics } from '../calls/delete-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { controllerErrorOf, errors } from '../faults.ts';
-import { type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { askEach, zip } from '../handler-steps.ts';
 import { findDuplicates, uniqueBy } from '../repeated-names.ts';
 import { type Peer, service } from '../service.ts';
 
@@ -21,43 +21,37 @@ export const serveDeleteTopics = service(deleteTopics, function* (request, peer)
     ...request.topicNames.map((name) => ({ name, topicId: NO_UUID })),
     ...request.topics,
   ];
-  const names = yield* namesOf(all, peer);
-  const nameOf = (one: RequestEntry): Result<string> =>
-    names.get(one) ?? failed('INTERNAL', 'topic lookup returned no result');
+  const byId = all.filter(({ name }) => name === null);
+  const found = new Map(zip(byId, yield* peer.topics.byUuid(byId.map(({ topicId }) => topicId))));
+  const nameOf = (one: RequestEntry): Result<string> => {
+    const topic = found.get(one);
+    return topic?.ok === false ? topic : ok(topic?.value.name ?? one.name ?? '');
+  };
   const meant = (one: RequestEntry): string => {
     const name = nameOf(one);
     return name.ok ? name.value : `#${one.topicId}`;
   };
   const duplicates = findDuplicates(all.map(meant));
-  const plans = uniqueBy(all, meant).map((one) => plan(one, nameOf(one), duplicates.has(meant(one)), peer));
-  const known = plans.flatMap(({ name }) => (name === undefined ? [] : [name]));
-  const replies = known.length === 0 ? [] : yield known.map((name) => ({ call: 'deleteTopic', name }));
-  let next = 0;
-  const responses = plans.map(({ asked: requested, name, wrong: error }) =>
-    name === undefined
-      ? error
-      : response(requested, name, resultOf<'deleteTopic'>('deleteTopic', replies[next++]), peer),
+  const plans = new Map(
+    uniqueBy(all, meant).map((one) => [one, plan(one, nameOf(one), duplicates.has(meant(one)), peer)]),
   );
-  return { responses };
+  const valid = [...plans].flatMap(([one, name]) => (typeof name === 'string' ? { one, name } : []));
+  for (const [{ one, name }, deleted] of yield* askEach(valid, ({ name }) => ({ call: 'deleteTopic', name })))
+    plans.set(one, response(one, name, deleted, peer));
+  return { responses: [...plans.values()].filter((entry) => typeof entry !== 'string') };
 });
 
 /** The name of the topic to delete, or the error response. */
-type Plan = { readonly asked: RequestEntry } & (
-  | { readonly name: string; readonly wrong?: never }
-  | { readonly name?: never; readonly wrong: ResponseEntry }
-);
+type Plan = string | ResponseEntry;
 
 function plan(requested: RequestEntry, name: Result<string>, isDuplicate: boolean, { topics }: Peer): Plan {
-  const error = (code: number, message: string): Plan => ({
-    asked: requested,
-    wrong: refused(requested, code, message),
-  });
+  const error = (code: number, message: string): Plan => refused(requested, code, message);
   if (requested.name !== null && requested.topicId !== NO_UUID)
     return error(errors.INVALID_REQUEST, 'specify a topic name or a topic id, not both');
   if (requested.name === null && requested.topicId === NO_UUID)
     return error(errors.INVALID_REQUEST, 'a topic name or a topic id is required');
   if (isDuplicate) return error(errors.INVALID_REQUEST, 'duplicate topic in the request');
-  if (name.ok) return { asked: requested, name: name.value };
+  if (name.ok) return name.value;
   return error(topics.errorOf(name.fault, { name: '', id: requested.topicId }, true), name.fault.message);
 }
 
@@ -77,18 +71,4 @@ function response(
 
 function refused({ name, topicId }: RequestEntry, errorCode: number, errorMessage: string): ResponseEntry {
   return { name, topicId, errorCode, errorMessage };
-}
-
-/** Resolves each entry to a topic name. */
-function* namesOf(
-  requested: readonly RequestEntry[],
-  { topics }: Peer,
-): HandlerSteps<ReadonlyMap<RequestEntry, Result<string>>> {
-  const numbered = requested.filter(({ name }) => name === null);
-  const found = yield* topics.byUuid(numbered.map(({ topicId }) => topicId));
-  const named = requested.flatMap((one) => (one.name === null ? [] : [[one, ok(one.name)] as const]));
-  const names = found.map(
-    (topic, index) => [numbered[index] as RequestEntry, topic.ok ? ok(topic.value.name) : topic] as const,
-  );
-  return new Map<RequestEntry, Result<string>>([...named, ...names]);
 }

@@ -1,8 +1,9 @@
 /** DescribeClientQuotas: lists the user and client-id quotas that match a filter. */
 import type { Quota } from '../../../model/quota.ts';
+import { errorFields } from '../acls.ts';
 import { type DescribeClientQuotasRequest, describeClientQuotas } from '../calls/describe-client-quotas.ts';
 import { ENTITY_TYPES, entityOf, quotaKeys } from '../config/quota-entities.ts';
-import { errorOf, errors } from '../faults.ts';
+import { errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 
@@ -22,8 +23,7 @@ export const serveDescribeClientQuotas = service(describeClientQuotas, function*
       entries: null,
     };
   const reported = yield* ask<'quotas'>({ call: 'quotas' });
-  if (!reported.ok)
-    return { errorCode: errorOf(reported.fault.code), errorMessage: reported.fault.message, entries: null };
+  if (!reported.ok) return { ...errorFields(reported.fault), entries: null };
   const entries = reported.value.quotas.filter((quota) => matches(quota, request)).map(entryOf);
   return { errorCode: errors.NONE, entries };
 });

@@ -27,7 +27,7 @@ import { showShareConfigs } from '../config/share-configs.ts';
 import { showThrottles } from '../config/throttle-configs.ts';
 import { coordinatorErrorOf, errorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, askEach, type HandlerSteps, zip } from '../handler-steps.ts';
 import { lookUpReadable } from '../look-up.ts';
 import { type Broker, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
@@ -75,21 +75,14 @@ function* describeTopics(
   defaults: Result<Defaults>,
 ): HandlerSteps<ReadonlyMap<RequestEntry, Described>> {
   const described = new Map<RequestEntry, Described>();
-  if (requested.length === 0) return described;
   const names = requested.map(({ resourceName }) => resourceName);
-  const found = yield* lookUpReadable(names, false);
-  requested.forEach((one, index) => {
-    const topic = found[index];
-    if (topic?.ok === true) {
-      described.set(
-        one,
-        known(defaults, (inForce) => [...showConfigs(topic.value, inForce), ...showLink(topic.value)]),
-      );
-    } else if (topic !== undefined) {
-      const { fault } = topic;
-      described.set(one, refused(errorOfNamed(fault, one.resourceName), fault.message));
-    }
-  });
+  for (const [one, topic] of zip(requested, yield* lookUpReadable(names, false)))
+    described.set(
+      one,
+      topic.ok
+        ? known(defaults, (inForce) => [...showConfigs(topic.value, inForce), ...showLink(topic.value)])
+        : refused(errorOfNamed(topic.fault, one.resourceName), topic.fault.message),
+    );
   return described;
 }
 
@@ -118,21 +111,17 @@ function* describeGroups(
     if (error !== null) described.set(one, refused(errors.INVALID_REQUEST, error.message));
     return error === null;
   });
-  if (valid.length === 0) return described;
-  const replies = yield valid.map(({ resourceName: group }) => ({ call: 'groupSettings', group }));
-  const queues = yield valid.map(({ resourceName: name }) => ({ call: 'queueDefinitions', name }));
-  valid.forEach((one, index) => {
-    const found = resultOf<'groupSettings'>('groupSettings', replies[index]);
+  const settings = yield* askEach(valid, ({ resourceName: group }) => ({ call: 'groupSettings', group }));
+  const queues = yield* askEach(valid, ({ resourceName: name }) => ({ call: 'queueDefinitions', name }));
+  for (const [[one, found], [, queue]] of zip(settings, queues))
     if (!found.ok) described.set(one, refused(coordinatorErrorOf(found.fault.code), found.fault.message));
     else {
-      const queue = resultOf('queueDefinitions', queues[index]);
       const configs = [
         ...showGroupConfigs(found.value, broker.groupBounds),
         ...(queue.ok ? queue.value.definitions.flatMap(showShareConfigs) : []),
       ];
       described.set(one, { errorCode: errors.NONE, errorMessage: null, configs });
     }
-  });
   return described;
 }
 

@@ -5,8 +5,8 @@ import { operationsOn } from '../acls.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
-import { resultOf } from '../handler-steps.ts';
-import { service } from '../service.ts';
+import { askEach, type HandlerSteps } from '../handler-steps.ts';
+import { type Peer, service } from '../service.ts';
 
 /** First version that returns GROUP_ID_NOT_FOUND. */
 const NOT_FOUND_SINCE = 6;
@@ -21,18 +21,24 @@ export const CLASSIC_STATES: Readonly<Record<ClassicState, string>> = {
 type ResponseEntry = DescribeGroupsResponse['groups'][number];
 
 export const serveDescribeGroups = service(describeGroups, function* (request, peer, version) {
-  const { groups, includeAuthorizedOperations } = request;
-  const replies = groups.length === 0 ? [] : yield groups.map((group) => ({ call: 'inspectGroup', group }));
-  return {
-    groups: groups.map((group, index) => {
-      const described = response(group, resultOf<'inspectGroup'>('inspectGroup', replies[index]), version);
-      const authorizedOperations = includeAuthorizedOperations
-        ? operationsOn(peer.access, 'group', group)
-        : NO_OPERATIONS;
-      return described.errorCode === errors.NONE ? { ...described, authorizedOperations } : described;
-    }),
-  };
+  const describe = (group: string, found: Result<InspectGroupReply>) => response(group, found, version);
+  return { groups: yield* inspectGroups(request.groups, request.includeAuthorizedOperations, peer, describe) };
 });
+
+/** Returns a response entry for each group. An entry without an error also gets the authorized operations. */
+export function* inspectGroups<Entry extends { readonly errorCode: number }>(
+  groups: readonly string[],
+  withOperations: boolean,
+  { access }: Peer,
+  describe: (group: string, found: Result<InspectGroupReply>) => Entry,
+): HandlerSteps<Entry[]> {
+  const inspected = yield* askEach(groups, (group) => ({ call: 'inspectGroup', group }));
+  return inspected.map(([group, found]) => {
+    const entry = describe(group, found);
+    const authorizedOperations = withOperations ? operationsOn(access, 'group', group) : NO_OPERATIONS;
+    return entry.errorCode === errors.NONE ? { ...entry, authorizedOperations } : entry;
+  });
+}
 
 function response(group: string, found: Result<InspectGroupReply>, version: number): ResponseEntry {
   if (found.ok && found.value.report.kind === 'classic') return described(group, found.value.report);

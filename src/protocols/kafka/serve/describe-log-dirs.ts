@@ -3,7 +3,7 @@ import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { DescribeTopicReply } from '../../../requests/request.ts';
 import { type DescribeLogDirsRequest, describeLogDirs } from '../calls/describe-log-dirs.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
-import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, askEach, type HandlerSteps } from '../handler-steps.ts';
 import { Disconnect, service } from '../service.ts';
 
 const ERROR_SINCE = 3;
@@ -37,10 +37,8 @@ function refuse(cause: Fault, version: number): Disconnect | { errorCode: ErrorC
 function* describeAll(wanted: DescribeLogDirsRequest['topics']): HandlerSteps<Result<readonly DescribeTopicReply[]>> {
   const names = wanted === null ? yield* everyName() : ok(wanted.map(({ topic }) => topic));
   if (!names.ok) return names;
-  const replies = yield names.value.map((name) => ({ call: 'describeTopic', name }));
   const topics: DescribeTopicReply[] = [];
-  for (const reply of replies) {
-    const described = resultOf<'describeTopic'>('describeTopic', reply);
+  for (const [, described] of yield* askEach(names.value, (name) => ({ call: 'describeTopic', name }))) {
     if (described.ok) topics.push(described.value);
     else if (described.fault.code !== 'UNKNOWN_TOPIC') return described;
   }

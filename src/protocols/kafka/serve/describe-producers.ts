@@ -2,33 +2,23 @@
 
 import { describeProducers } from '../calls/describe-producers.ts';
 import { errors } from '../faults.ts';
-import { ask } from '../handler-steps.ts';
+import { ask, zip } from '../handler-steps.ts';
+import { resolvePartitions } from '../requested-partitions.ts';
 import { service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
-import { resolvePartitions } from '../transactional.ts';
 
 /** The transaction coordinator never moves on a single node. */
 const COORDINATOR_EPOCH = 0;
 
 export const serveDescribeProducers = service(describeProducers, function* ({ topics }, peer) {
   const requested = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
-  const { named, answers: responses } = yield* resolvePartitions(requested, peer);
-  const { places } = named;
+  const { topics: responses, resolved, places, settle } = yield* resolvePartitions(requested, peer);
   const described = yield* ask<'describeProducers'>({ call: 'describeProducers', places });
-  named.settle(
-    (index) => {
-      const part = described.ok ? described.value.parts[index] : { fault: described.fault };
-      return part !== undefined && 'fault' in part ? { code: part.fault } : null;
-    },
-    true,
-    true,
-  );
-  const responseOf = ({
-    partition: partitionIndex,
-    errorCode,
-    at,
-  }: (typeof responses)[number]['partitions'][number]) => {
-    const part = described.ok ? described.value.parts[at] : undefined;
+  settle(described);
+  const entries = resolved.map(({ response }) => response);
+  const parts = new Map(described.ok ? zip(entries, described.value.parts) : []);
+  const responseOf = (entry: (typeof entries)[number]) => {
+    const part = parts.get(entry);
     const producers = part !== undefined && 'producers' in part ? part.producers : [];
     const activeProducers = producers.map(({ producer, epoch, lastSequence, lastTimestamp, openSince }) => ({
       producerId: producer,
@@ -38,7 +28,7 @@ export const serveDescribeProducers = service(describeProducers, function* ({ to
       coordinatorEpoch: openSince < 0 ? -1 : COORDINATOR_EPOCH,
       currentTxnStartOffset: openSince,
     }));
-    return { partitionIndex, errorCode, activeProducers };
+    return { ...entry, activeProducers };
   };
   return {
     topics: responses.map(({ name, partitions }) => {

@@ -11,7 +11,7 @@ import {
 } from '../calls/describe-topic-partitions.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { errors } from '../faults.ts';
-import { ask, type HandlerSteps } from '../handler-steps.ts';
+import { ask, type HandlerSteps, zip } from '../handler-steps.ts';
 import { lookUpReadable } from '../look-up.ts';
 import { Disconnect, type Peer, service } from '../service.ts';
 import { errorOfNamed } from '../topic-names.ts';
@@ -70,8 +70,7 @@ function* find(names: readonly string[]): HandlerSteps<Result<Found>> {
     return ok(sorted(listed.value.topics.map((topic) => [topic.name, ok(topic)] as const)));
   }
   const distinct = [...new Set(names)];
-  const found = yield* lookUpReadable(distinct, false);
-  return ok(sorted(found.map((topic, index) => [distinct[index] ?? '', topic] as const)));
+  return ok(sorted(zip(distinct, yield* lookUpReadable(distinct, false))));
 }
 
 const sorted = (found: Found): Found => [...found].sort(([one], [other]) => (one < other ? -1 : 1));

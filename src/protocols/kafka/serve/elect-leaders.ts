@@ -29,8 +29,7 @@ export const serveElectLeaders = service(
       topicPartitions ??
       listed.value.topics.map(({ name, partitions }) => ({ topic: name, partitions: [...partitions.keys()] }));
     const names = [...new Set(wanted.map(({ topic }) => topic))];
-    const found = yield* lookUp(names, false);
-    const topics = new Map(names.map((name, index) => [name, found[index]]));
+    const topics = new Map(yield* lookUp(names, (name) => name));
     const results = wanted.map(({ topic, partitions }) => ({
       topic,
       partitionResult: partitions.map((partition) => check(broker, electionType, topics.get(topic), partition)),

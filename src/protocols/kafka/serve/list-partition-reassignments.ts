@@ -1,9 +1,9 @@
 /** ListPartitionReassignments: the partitions that are moving or waiting to move. */
 
 import { CLUSTER } from '../../../model/access.ts';
-import { errorFields } from '../acls.ts';
+import { controllerErrorFields, errorFields } from '../acls.ts';
 import { listPartitionReassignments } from '../calls/list-partition-reassignments.ts';
-import { controllerErrorOf, errors } from '../faults.ts';
+import { errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
 import { service } from '../service.ts';
 import { placementOf } from '../topology.ts';
@@ -15,8 +15,7 @@ export const serveListPartitionReassignments = service(
     if (denied !== null) return { ...errorFields(denied), topics: [] };
     if (!broker.topology?.metadata.cluster.moving.size) return { errorCode: errors.NONE, topics: [] };
     const listed = yield* ask<'topics'>({ call: 'topics' });
-    if (!listed.ok)
-      return { errorCode: controllerErrorOf(listed.fault.code), errorMessage: listed.fault.message, topics: [] };
+    if (!listed.ok) return { ...controllerErrorFields(listed.fault), topics: [] };
     const wanted =
       request.topics && new Map(request.topics.map(({ name, partitionIndexes }) => [name, new Set(partitionIndexes)]));
     const topics = listed.value.topics.map((topic) => ({

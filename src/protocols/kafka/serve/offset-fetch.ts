@@ -2,6 +2,8 @@
  * OffsetFetch: returns committed offsets. With RequireStable, a partition that has a pending transactional commit
  * returns UNSTABLE_OFFSET_COMMIT.
  */
+
+import { groupBy } from '../../../model/collections.ts';
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { OFFSETS_TOPIC } from '../../../model/offsets-topic.ts';
@@ -10,7 +12,7 @@ import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '
 import { NO_UUID } from '../codec/reader.ts';
 import { type ErrorCode, errors, movedErrorOf } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, askEach, type HandlerSteps, zip } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 
 /** Lookup faults that mean the topic does not exist, and so has no committed offsets. */
@@ -63,14 +65,9 @@ function* fetchAll(
     byId,
     true,
   );
-  const located = new Map<Topic, Result<TopicId>>();
-  named.forEach((topic, index) => {
-    const result = found[index];
-    if (result !== undefined) located.set(topic, result);
-  });
+  const located = new Map(zip(named, found));
   const valid = groups.filter(({ groupId }) => checkGroup(groupId) === null);
-  const replies = valid.length === 0 ? [] : yield valid.map((group) => requestOf(group, located));
-  const results = new Map(valid.map((group, index) => [group, resultOf<'committed'>('committed', replies[index])]));
+  const results = new Map(yield* askEach(valid, (group) => requestOf(group, located)));
   const names = groups.some(({ topics }) => topics === null) ? yield* namesOfAll() : ok(new Map<TopicId, string>());
   return groups.map((group) => {
     const { groupId, topics } = group;
@@ -125,15 +122,11 @@ function lookupError(
 
 /** Builds the response for all topics, omitting those that were just deleted. */
 function all(parts: readonly Committed[], names: ReadonlyMap<TopicId, string>, { topics }: Peer): TopicResponse[] {
-  const responses = new Map<TopicId, TopicResponse & { readonly partitions: PartitionResponse[] }>();
-  for (const part of parts) {
-    const name = names.get(part.topic);
-    if (name === undefined) continue;
-    const response = responses.get(part.topic) ?? { name, topicId: topics.ids.uuidOf(part.topic), partitions: [] };
-    responses.set(part.topic, response);
-    response.partitions.push(partitionOf(part.partition, part, errors.NONE));
-  }
-  return [...responses.values()];
+  return [...groupBy(parts, ({ topic }) => topic)].flatMap(([topic, own]) => {
+    const name = names.get(topic);
+    const partitions = own.map((part) => partitionOf(part.partition, part, errors.NONE));
+    return name === undefined ? [] : { name, topicId: topics.ids.uuidOf(topic), partitions };
+  });
 }
 
 /** Builds the response for the requested topics, in request order. */

@@ -6,9 +6,9 @@
 import type { Fault } from '../../../model/faults.ts';
 import { txnOffsetCommit } from '../calls/txn-offset-commit.ts';
 import { type ErrorCode, errors } from '../faults.ts';
-import { checkGroup, instanceField } from '../group-names.ts';
+import { instanceField } from '../group-names.ts';
 import { ask } from '../handler-steps.ts';
-import { resolveOffsets } from '../named-offsets.ts';
+import { commitOffsets } from '../named-offsets.ts';
 import { service } from '../service.ts';
 import { transactionError } from '../transactional.ts';
 
@@ -19,20 +19,16 @@ const ABORTABLE_SINCE = 4;
 
 export const serveTxnOffsetCommit = service(txnOffsetCommit, function* (request, peer, version) {
   const { groupId: group, transactionalId: transaction, producerId: producer, producerEpoch: epoch } = request;
-  const { offsets, topics, settle } = yield* resolveOffsets(request.topics, peer, version >= BY_ID_SINCE);
-  const whole = checkGroup(group);
   const { generationIdOrMemberEpoch: generation, memberId: member, groupInstanceId } = request;
   const identity = { group, transaction, producer, epoch, joins: version >= JOINS_SINCE, generation, member };
-  const committed =
-    whole === null
-      ? yield* ask<'commitInTransaction'>({
-          call: 'commitInTransaction',
-          ...identity,
-          offsets,
-          ...instanceField(groupInstanceId),
-        })
-      : ({ ok: false, fault: whole } as const);
-  settle(committed, (cause) => errorIn(cause, version));
+  const instance = instanceField(groupInstanceId);
+  const topics = yield* commitOffsets(
+    request,
+    peer,
+    version >= BY_ID_SINCE,
+    (offsets) => ask<'commitInTransaction'>({ call: 'commitInTransaction', ...identity, offsets, ...instance }),
+    (cause) => errorIn(cause, version),
+  );
   return { topics };
 });
 

@@ -2,50 +2,19 @@
 
 import { writeTxnMarkers } from '../calls/write-txn-markers.ts';
 import { ask } from '../handler-steps.ts';
+import { resolvePartitions } from '../requested-partitions.ts';
 import { service } from '../service.ts';
-import { resolvePartitions } from '../transactional.ts';
 
 export const serveWriteTxnMarkers = service(writeTxnMarkers, function* (request, peer) {
   const markers = [];
-  for (const {
-    producerId: producer,
-    producerEpoch: epoch,
-    transactionResult: commit,
-    topics,
-    coordinatorEpoch,
-    transactionVersion,
-  } of request.markers) {
-    const inTopics = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
-    const { named, answers: responses } = yield* resolvePartitions(inTopics, peer);
-    const { places } = named;
-    if (places.length > 0) {
-      const protocol = transactionVersion >= 2 ? 2 : 1;
-      const requested = {
-        call: 'markTransaction',
-        producer,
-        epoch,
-        commit,
-        coordinatorEpoch,
-        protocol,
-        places,
-      } as const;
-      const marked = yield* ask<'markTransaction'>(requested);
-      named.settle(
-        (index) => {
-          const code = marked.ok ? marked.value.parts[index]?.fault : marked.fault;
-          return code === undefined ? null : { code };
-        },
-        false,
-        true,
-      );
-    }
-    markers.push({
-      producerId: producer,
-      topics: responses.map(({ name, partitions }) => ({
-        name,
-        partitions: partitions.map(({ partition, errorCode }) => ({ partitionIndex: partition, errorCode })),
-      })),
-    });
+  for (const marker of request.markers) {
+    const { producerId: producer, producerEpoch: epoch, transactionResult: commit, coordinatorEpoch } = marker;
+    const requested = marker.topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
+    const { topics, places, settle } = yield* resolvePartitions(requested, peer);
+    const protocol = marker.transactionVersion >= 2 ? 2 : 1;
+    const mark = { call: 'markTransaction', producer, epoch, commit, coordinatorEpoch, protocol, places } as const;
+    if (places.length > 0) settle(yield* ask<'markTransaction'>(mark));
+    markers.push({ producerId: producer, topics });
   }
   return { markers };
 });

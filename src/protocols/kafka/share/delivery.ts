@@ -3,6 +3,7 @@
  * belong to the member alone, so they outlive the session and can be settled through any node.
  */
 import { readBaseOffset } from '../../../model/batch.ts';
+import { appendTo } from '../../../model/collections.ts';
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
@@ -16,7 +17,7 @@ import { shareAcknowledge } from '../calls/share-acknowledge.ts';
 import { shareFetch } from '../calls/share-fetch.ts';
 import type { RequestOf } from '../codec/call.ts';
 import { errorOf, errors } from '../faults.ts';
-import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, askEach, type HandlerSteps } from '../handler-steps.ts';
 import { type Peer, service } from '../service.ts';
 import { checkMember } from './membership.ts';
 
@@ -164,9 +165,7 @@ function* acknowledge(
           settle: { call: 'settle', queue: { name, ...place.value }, owner, settlements: settlements.value },
         });
     }
-  const replies = yield pending.map(({ settle }) => settle);
-  for (const [index, { result }] of pending.entries()) {
-    const settled = resultOf('settle', replies[index]);
+  for (const [{ result }, settled] of yield* askEach(pending, ({ settle }) => settle)) {
     const failure = settled.ok ? settled.value.outcomes.find((outcome) => 'fault' in outcome) : settled;
     if (failure !== undefined) failAck(result, failure.fault);
   }
@@ -229,8 +228,7 @@ function* acquire(
     const { topic, partition } = part.queue as PartitionQueueRef;
     const result = results.of(ids.uuidOf(topic), partition);
     if (part.fault !== undefined) failFetch(result, part.fault);
-    else if (byPartition.has(result)) byPartition.get(result)?.push(part);
-    else byPartition.set(result, [part]);
+    else appendTo(byPartition, result, part);
   }
   for (const [result, parts] of byPartition) addRecords(result, parts);
   return null;

@@ -11,7 +11,7 @@ import { shareGroupHeartbeat } from '../calls/share-group-heartbeat.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { checkGroup } from '../group-names.ts';
-import { ask, type HandlerSteps, resultOf } from '../handler-steps.ts';
+import { ask, askEach, type HandlerSteps } from '../handler-steps.ts';
 import { toAssignment } from '../serve/consumer-group-describe.ts';
 import { type Broker, service } from '../service.ts';
 import { invalid } from '../topic-names.ts';
@@ -70,9 +70,8 @@ const stateOf = ({ members }: ShareGroupReport): string => (members.length === 0
 
 export const serveShareGroupDescribe = service(shareGroupDescribe, function* (request, peer) {
   const names = [...new Set(request.groupIds)];
-  const replies = yield names.map((group) => ({ call: 'describeShareGroup', group }));
-  const groups = names.map((groupId, index) => {
-    const described = resultOf('describeShareGroup', replies[index]);
+  const reports = yield* askEach(names, (group) => ({ call: 'describeShareGroup', group }));
+  const groups = reports.map(([groupId, described]) => {
     const report: ShareGroupReport = described.ok ? described.value : { epoch: 0, members: [] };
     return {
       ...(described.ok ? { errorCode: errors.NONE } : groupError(described.fault)),
@@ -112,10 +111,8 @@ export function* listShareGroups(
   const names = listed.value.definitions
     .filter(({ name, kind }) => kind === 'partition' && coordinates(broker, name))
     .map(({ name }) => name);
-  const replies = yield names.map((group) => ({ call: 'describeShareGroup', group }));
   const groups = [];
-  for (const [index, groupId] of names.entries()) {
-    const described = resultOf('describeShareGroup', replies[index]);
+  for (const [groupId, described] of yield* askEach(names, (group) => ({ call: 'describeShareGroup', group }))) {
     if (described.ok)
       groups.push({ groupId, protocolType: 'share', groupState: stateOf(described.value), groupType: 'share' });
     else if (described.fault.retryable) return described;

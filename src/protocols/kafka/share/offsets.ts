@@ -34,11 +34,8 @@ function* partsOf(name: string): HandlerSteps<Result<Part[]>> {
 function* withTopics<T extends { readonly topicName: string }>(
   entries: readonly T[],
 ): HandlerSteps<(T & { topic: Result<Topic> })[]> {
-  const topics = yield* lookUp(
-    entries.map(({ topicName }) => topicName),
-    false,
-  );
-  return entries.map((entry, index) => ({ ...entry, topic: topics[index] as Result<Topic> }));
+  const found = yield* lookUp(entries, ({ topicName }) => topicName);
+  return found.map(([entry, topic]) => ({ ...entry, topic }));
 }
 
 export const serveDescribeShareGroupOffsets = service(describeShareGroupOffsets, function* (request, peer) {
