@@ -12,7 +12,7 @@ import { managementAction, vhostRecord } from '../../src/protocols/native/calls/
 import { type Shape, ValidationContext } from '../../src/protocols/native/shape.ts';
 import type { AmqpRequest } from '../../src/requests/amqp.ts';
 import { AMQP_EXTENSION } from '../amqp/contract.ts';
-import { askCoordinator } from './ask-queue-coordinator.ts';
+import { askCoordinator, commandResult } from './ask-queue-coordinator.ts';
 import { updateDocument } from './named-queues/parts.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
@@ -118,7 +118,7 @@ export function amqpCall(context: RequestContext, request: AmqpRequest, done: Do
         context,
         coordinatorOfScope(name),
         { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
-        (reply) => respond(reply.ok ? ok((reply.value as { result: unknown }).result) : reply),
+        (reply) => respond(commandResult(reply)),
       );
     }
   }

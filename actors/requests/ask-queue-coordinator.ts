@@ -3,7 +3,10 @@
 import type { Principal } from '../../src/model/access.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import type { QueueReport } from '../../src/model/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import { queueLogsInUse } from '../delivery/in-use.ts';
+import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { MQTT_EXTENSION } from '../mqtt/contract.ts';
 import {
@@ -44,6 +47,19 @@ export function askBriefly(
     deadline,
   );
 }
+
+/** {@link askBriefly} for every coordinator that is in use. */
+export function askAllBriefly(context: Asker, ask: QueueRequest, then: (replies: Result<QueueReply>[]) => void): void {
+  gatherEach(queueLogsInUse(context.metadata), (log, answer) => askBriefly(context, log, ask, answer), then);
+}
+
+/** The queues in the coordinators' replies to `listQueues`. */
+export const queuesIn = (replies: readonly QueueReply[]): QueueReport[] =>
+  replies.flatMap((reply) => (reply.call === 'listQueues' ? reply.queues : []));
+
+/** Unwraps the reply to a `queueCommand`. */
+export const commandResult = <T>(reply: Result<QueueReply>): Result<T> =>
+  reply.ok ? ok((reply.value as { result: T }).result) : reply;
 
 /** Follows a coordinator that moves as planned. MQTT connections do that themselves, to resume their sessions first. */
 export function askCoordinator(

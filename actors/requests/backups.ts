@@ -14,6 +14,7 @@ import {
 } from '../../src/model/backup.ts';
 import { checkRange } from '../../src/model/batch-range.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { tryParseJson } from '../../src/model/json.ts';
 import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import { isRestoreLink } from '../../src/model/mirror/link.ts';
@@ -29,12 +30,10 @@ import type {
   RestoreRequest,
 } from '../../src/requests/backups.ts';
 import { CONSUMER_ACTIONS } from '../../src/requests/backups.ts';
-import type { CatalogResponse } from '../catalog/contract.ts';
-import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
-import { ask, runTask, type Task, wait } from '../messaging/task.ts';
+import { ask, runTask, type Task } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { catalogStep, type Done, type RequestContext, refuse, respondTo } from './request-context.ts';
 import { restoreConsumers } from './restore-consumers.ts';
 
 /** Below the time after which a client gives up its connection. */
@@ -47,22 +46,13 @@ type Handler = Task<Result<BackupsReply>>;
 export function backupCall(context: RequestContext, request: BackupsRequest, done: Done): void {
   const { loaded, registered } = context.metadata;
   if (!loaded || !registered) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
-  else
-    runTask(handle(context, request), (reply) => (reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault)));
+  else runTask(handle(context, request), respondTo(done));
 }
 
 function handle(context: RequestContext, request: BackupsRequest): Handler {
   if (request.call === 'backup') return backup(context, request);
   if (request.call === 'readLog') return readLog(context, request);
   return request.call === 'restore' ? restore(context, request) : appendAt(context, request);
-}
-
-function changeCatalog<Type extends CatalogResponse['type']>(
-  context: RequestContext,
-  call: CatalogCall,
-  deadline = context.monotonic() + WAIT_MS,
-): Task<Result<CatalogReply<Type>>> {
-  return wait((resume) => askCatalog<Type>(context.actor, call, deadline, resume));
 }
 
 export function* askLog<Type extends PartitionResponse['type']>(
@@ -97,7 +87,7 @@ function checkPin(context: RequestContext, backup: string): Fault | null {
 
 export function* writePins(context: RequestContext, writes: DocumentWrite[], deadline?: number): Task<Result<number>> {
   const call = { type: 'writeDocuments', namespace: BACKUP_DOCUMENTS, writes } as const;
-  const written = yield* changeCatalog<'documentsWritten'>(context, call, deadline);
+  const written = yield* catalogStep<'documentsWritten'>(context, call, deadline ?? context.monotonic() + WAIT_MS);
   return written.ok ? ok(written.value.version) : written;
 }
 
@@ -162,13 +152,8 @@ function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax:
 }
 
 function recordsOf({ bytes }: RestoreRequest): Result<unknown[]> {
-  const malformed = failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
-  try {
-    const records: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    return Array.isArray(records) ? ok(records) : malformed;
-  } catch {
-    return malformed;
-  }
+  const records = tryParseJson(new TextDecoder().decode(bytes));
+  return Array.isArray(records) ? ok(records) : failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
 }
 
 function stepOf(asked: RestoreRequest): Result<RestoreStep> {
@@ -216,7 +201,8 @@ function* restore(context: RequestContext, asked: RestoreRequest): Handler {
   const bypass = step.value.action === 'beginTopic' ? checkInterceptors(context, step.value.records[0]) : null;
   if (bypass !== null) return { ok: false, fault: bypass };
   const validateOnly = asked.action === 'check' || asked.action === 'checkTopic';
-  const result = yield* changeCatalog<'restored'>(context, { type: 'restore', step: step.value, validateOnly });
+  const call = { type: 'restore', step: step.value, validateOnly } as const;
+  const result = yield* catalogStep<'restored'>(context, call, context.monotonic() + WAIT_MS);
   if (!result.ok) return result;
   const { startedAt, notes, into } = result.value;
   return ok({

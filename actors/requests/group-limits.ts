@@ -10,7 +10,7 @@ import {
 } from '../../src/model/group-limits.ts';
 import { groupLimitRefusal } from '../../src/model/ownership.ts';
 import type { LimitGroupRequest } from '../../src/requests/named-queues.ts';
-import { updateDocument } from './named-queues/parts.ts';
+import { documentStep, updateDocument } from './named-queues/parts.ts';
 import { allowanceOf, type Done, NO_HOLDS, type RequestContext } from './request-context.ts';
 
 const placeOf = (group: string) => ({ namespace: GROUP_LIMIT_DOCUMENTS, key: group }) as const;
@@ -74,7 +74,5 @@ export function deleteGroupLimits(context: RequestContext, group: string, then: 
 }
 
 /** For an undo. Limits that were set since the deletion stay. */
-export function restoreGroupLimits(context: RequestContext, group: string, limits: GroupLimits, done: Done): void {
-  const decide = () => ok(groupLimitsOf(context.metadata.documents, group) ?? limits);
-  updateDocument(context, placeOf(group), decide, done, () => done(null, NO_HOLDS));
-}
+export const restoreGroupLimits = (context: RequestContext, group: string, limits: GroupLimits) =>
+  documentStep(context, placeOf(group), () => ok(groupLimitsOf(context.metadata.documents, group) ?? limits));

@@ -24,6 +24,7 @@ import {
   type RequestContext,
   redirection,
   refuse,
+  respondTo,
 } from './request-context.ts';
 
 type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
@@ -45,24 +46,13 @@ export function groupCall(context: RequestContext, request: GroupRequest, done: 
     list(context, request, done);
     return;
   }
+  const coordinator = coordinatorOf(request.group);
   // Kafka clients send group config requests to any broker.
   const isConfig = request.call === 'groupSettings' || request.call === 'alterGroup';
-  const elsewhere = isConfig ? null : redirection(context, coordinatorOf(request.group));
+  const elsewhere = isConfig ? null : redirection(context, coordinator);
   const refusal = elsewhere ?? ownerRefusal(context, request);
-  if (refusal !== null) {
-    refuse(done, refusal);
-    return;
-  }
-  askGroupCoordinator(
-    context,
-    coordinatorOf(request.group),
-    markedAsReset(context, request),
-    waitOf(request),
-    (response) => {
-      if (response.ok) done(response.value, NO_HOLDS);
-      else refuse(done, response.fault);
-    },
-  );
+  if (refusal !== null) refuse(done, refusal);
+  else askGroupCoordinator(context, coordinator, markedAsReset(context, request), waitOf(request), respondTo(done));
 }
 
 /** The calls that a running component's group refuses. A consumer would retry GROUP_NOT_EMPTY for ever. */

@@ -5,12 +5,11 @@ import {
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
 } from '../../src/model/named-queue.ts';
-import type { QueueReply } from '../../src/requests/queues.ts';
 import type { DescribeTopicReply } from '../../src/requests/request.ts';
-import { queueLogsInUse } from '../delivery/in-use.ts';
-import { askBriefly } from './ask-queue-coordinator.ts';
+import { askAllBriefly, queuesIn } from './ask-queue-coordinator.ts';
 import { groupCall } from './groups.ts';
-import { type Done, gatherWhole, NO_HOLDS, type RequestContext } from './request-context.ts';
+import { consumes } from './named-queues/parts.ts';
+import { allOk, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
 const failureTopicsOf = (name: string): string[] => [
   retryTopicOf(name),
@@ -33,17 +32,14 @@ export function addHiddenRetries(context: RequestContext, reply: DescribeTopicRe
 
   groupCall(context, { call: 'groups', reading: id }, (listed, holds) => {
     if (listed?.call !== 'groups') return done(listed, holds);
-    const logs = queueLogsInUse(metadata);
-    const settle = gatherWhole<QueueReply>(logs.length, done, (replies) => {
-      const queues = replies
-        .flatMap((one) => (one.call === 'listQueues' ? one.queues : []))
-        .filter(({ queue, bindings }) => ('topic' in queue ? queue.topic === id : bindings.includes(id)));
+    askAllBriefly(context, { call: 'listQueues', brief: true }, (results) => {
+      const replies = allOk(results);
+      if (!replies.ok) return refuse(done, replies.fault);
+      const queues = queuesIn(replies.value).filter((report) => consumes(report, id));
       const hasHiddenRetries =
         listed.groups.some(({ group }) => isHidden(group)) ||
         queues.some(({ queue, settings }) => isHidden(queue.name, settings.deadLetterTopic));
       done({ ...reply, hasHiddenRetries }, NO_HOLDS);
     });
-    for (const [index, log] of logs.entries())
-      askBriefly(context, log, { call: 'listQueues', brief: true }, (result) => settle(index, result));
   });
 }

@@ -40,37 +40,6 @@ type Appended = Extract<PartitionResponse, { readonly type: 'appended' }>;
 type Producers = Extract<PartitionResponse, { readonly type: 'producers' }>;
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 
-type PartitionCall =
-  | OffsetsRequest
-  | DeleteRecordsRequest
-  | DescribeTopicRequest
-  | CatalogLogRequest
-  | MarkTransactionRequest
-  | DescribeProducersRequest;
-
-export function partitionCall(context: RequestContext, request: PartitionCall, done: Done): void {
-  switch (request.call) {
-    case 'offsets':
-      offsets(context, request, done);
-      break;
-    case 'deleteRecords':
-      deleteRecords(context, request, done);
-      break;
-    case 'describeTopic':
-      describeTopic(context, request, done);
-      break;
-    case 'catalogLog':
-      catalogLog(context, done);
-      break;
-    case 'markTransaction':
-      markTransaction(context, request, done);
-      break;
-    case 'describeProducers':
-      describeProducers(context, request, done);
-      break;
-  }
-}
-
 /** One partition's result or error. */
 type Part<Fields> = TopicIdPartition & (Fields | { readonly fault: Fault });
 
@@ -120,7 +89,8 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
 const hasReplica = ({ metadata, node }: RequestContext, partition: PartitionId): boolean =>
   metadata.cluster.placementOf(partition)?.assigned.includes(node) === true;
 
-function offsets(context: RequestContext, { parts: asked, uncommitted = false }: OffsetsRequest, done: Done): void {
+export function offsets(context: RequestContext, request: OffsetsRequest, done: Done): void {
+  const { parts: asked, uncommitted = false } = request;
   askEach(
     context,
     asked,
@@ -135,7 +105,7 @@ function offsets(context: RequestContext, { parts: asked, uncommitted = false }:
   );
 }
 
-function deleteRecords(context: RequestContext, { parts: asked }: DeleteRecordsRequest, done: Done): void {
+export function deleteRecords(context: RequestContext, { parts: asked }: DeleteRecordsRequest, done: Done): void {
   askEach(
     context,
     asked,
@@ -146,7 +116,7 @@ function deleteRecords(context: RequestContext, { parts: asked }: DeleteRecordsR
 }
 
 /** Writes markers for an administrator, bypassing the transaction coordinator. */
-function markTransaction(context: RequestContext, asked: MarkTransactionRequest, done: Done): void {
+export function markTransaction(context: RequestContext, asked: MarkTransactionRequest, done: Done): void {
   const { places, producer, epoch, commit, coordinatorEpoch, protocol } = asked;
   const anew = protocol === 2;
   askEach(
@@ -158,7 +128,7 @@ function markTransaction(context: RequestContext, asked: MarkTransactionRequest,
   );
 }
 
-function describeProducers(context: RequestContext, { places }: DescribeProducersRequest, done: Done): void {
+export function describeProducers(context: RequestContext, { places }: DescribeProducersRequest, done: Done): void {
   askEach(
     context,
     places,
@@ -170,7 +140,7 @@ function describeProducers(context: RequestContext, { places }: DescribeProducer
 }
 
 /** Queries the catalog's partition directly, which works even while the catalog is replaying it. */
-function catalogLog(context: RequestContext, done: Done): void {
+export function catalogLog(context: RequestContext, _request: CatalogLogRequest, done: Done): void {
   context.actor.ask<PartitionRequest, Described>(
     context.topics.addressOf(CATALOG_PARTITION),
     { type: 'describe' },
@@ -183,7 +153,7 @@ function catalogLog(context: RequestContext, done: Done): void {
   );
 }
 
-function describeTopic(context: RequestContext, { name, unconsumed }: DescribeTopicRequest, then: Done): void {
+export function describeTopic(context: RequestContext, { name, unconsumed }: DescribeTopicRequest, then: Done): void {
   const done: Done = (reply, holds) =>
     unconsumed && reply?.call === 'describeTopic' ? addUnconsumed(context, reply, then) : then(reply, holds);
   context.topics.byName(name, false, (topic: Result<Topic>) => {

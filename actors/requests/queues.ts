@@ -1,22 +1,20 @@
 /** Finds the coordinators that a queue request is for. */
 
-import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import { type Fault, fault } from '../../src/model/faults.ts';
 import { stateRefusal, unreadRefusal } from '../../src/model/ownership.ts';
 import { queueProtection } from '../../src/model/protection.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
 import type { QueueReply, QueueRequest, SettleRequest } from '../../src/requests/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
-import { gather } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { NO_REPLY, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
-import { askBriefly, askCoordinator } from './ask-queue-coordinator.ts';
-import { type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { askAllBriefly, askCoordinator, queuesIn } from './ask-queue-coordinator.ts';
+import { type Done, gatherWhole, NO_HOLDS, type RequestContext, refuse, respondTo } from './request-context.ts';
 import { acquireFromPart } from './suspects.ts';
 
 export function queueCall(context: RequestContext, request: QueueRequest, done: Done): void {
-  const respond = (reply: Result<QueueReply>): void =>
-    reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault);
+  const respond = respondTo(done);
   const rightsVersion = context.security.version;
   const target = request.call === 'removeMessages' ? request.moveTo : undefined;
   const { documents } = context.metadata;
@@ -84,22 +82,17 @@ function withOrigin(context: RequestContext, request: QueueRequest): QueueReques
 function list(context: RequestContext, request: QueueRequest, done: Done): void {
   const logs = queueLogsInUse(context.metadata);
   const settle = gatherWhole<QueueReply>(logs.length, done, (replies) =>
-    done(
-      { call: 'listQueues', queues: replies.flatMap((reply) => (reply.call === 'listQueues' ? reply.queues : [])) },
-      NO_HOLDS,
-    ),
+    done({ call: 'listQueues', queues: queuesIn(replies) }, NO_HOLDS),
   );
   for (const [index, log] of logs.entries()) askCoordinator(context, log, request, (reply) => settle(index, reply));
 }
 
 function trace(context: RequestContext, request: QueueRequest, done: Done): void {
-  const logs = queueLogsInUse(context.metadata);
-  const settle = gather<CoordinatorTraces>(logs.length, (parts) => {
+  askAllBriefly(context, request, (replies) => {
+    const parts = replies.map((reply) =>
+      reply.ok ? (reply.value as { result: CoordinatorTraces }).result : { traces: [], complete: false },
+    );
     const result = { traces: parts.flatMap(({ traces }) => traces), complete: parts.every(({ complete }) => complete) };
     done({ call: 'queueCommand', result }, NO_HOLDS);
   });
-  for (const [index, log] of logs.entries())
-    askBriefly(context, log, request, (reply) =>
-      settle(index, reply.ok ? (reply.value as { result: CoordinatorTraces }).result : { traces: [], complete: false }),
-    );
 }

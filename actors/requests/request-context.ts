@@ -6,7 +6,7 @@ import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
-import type { Fault, Result } from '../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/live-settings.ts';
@@ -15,7 +15,7 @@ import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { RequestMemory } from '../../src/model/request-memory.ts';
 import type { RoutesReply } from '../../src/requests/cluster.ts';
 import type { NodeResources } from '../../src/requests/monitoring.ts';
-import type { NodeReply, Reply, Request } from '../../src/requests/request.ts';
+import type { CallName, NodeReply, Reply, ReplyOf, Request } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
@@ -146,6 +146,24 @@ export function refuse(done: Done, fault: Fault): void {
   done({ call: 'refused', fault }, NO_HOLDS);
 }
 
+/** Returns a callback that passes a result's value to `then`, or refuses the client's request with its fault. */
+export function orRefuse<T>(done: Done, then: (value: T) => void): (result: Result<T>) => void {
+  return (result) => (result.ok ? then(result.value) : refuse(done, result.fault));
+}
+
+/** Returns a callback that sends a result to the client. */
+export function respondTo(done: Done): (result: Result<Reply>) => void {
+  return (result) => (result.ok ? done(result.value, NO_HOLDS) : refuse(done, result.fault));
+}
+
+/** Converts what a handler has passed to its `Done` back to a result. */
+export const resultOf = <Call extends CallName>(reply: Reply | null): Result<ReplyOf<Call>> =>
+  reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(reply as ReplyOf<Call>);
+
+/** The values of all results, or the first fault. */
+export const allOk = <T>(results: readonly Result<T>[]): Result<T[]> =>
+  results.find((result) => !result.ok) ?? ok(results.filter((result) => result.ok).map(({ value }) => value));
+
 /** Calls `then` with the catalog's reply. If the catalog refuses, the client's request is refused too. */
 export function askCatalogOrRefuse<Type extends CatalogResponse['type']>(
   context: RequestContext,
@@ -153,9 +171,7 @@ export function askCatalogOrRefuse<Type extends CatalogResponse['type']>(
   done: Done,
   then: (reply: CatalogReply<Type>) => void,
 ): void {
-  askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, (reply) =>
-    reply.ok ? then(reply.value) : refuse(done, reply.fault),
-  );
+  askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, orRefuse(done, then));
 }
 
 /** Like {@link gather}, but any failure rejects the whole request, because a partial list would look complete. */
@@ -164,17 +180,7 @@ export function gatherWhole<T>(
   done: Done,
   then: (values: readonly T[]) => void,
 ): (index: number, result: Result<T>) => void {
-  return gather<Result<T>>(count, (results) => {
-    const values: T[] = [];
-    for (const result of results) {
-      if (!result.ok) {
-        refuse(done, result.fault);
-        return;
-      }
-      values.push(result.value);
-    }
-    then(values);
-  });
+  return gather<Result<T>>(count, (results) => orRefuse(done, then)(allOk(results)));
 }
 
 /** Requests with up to this many partitions are covered by the connection's fixed cost. */

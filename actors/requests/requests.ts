@@ -28,7 +28,7 @@ import { mqttCall } from './mqtt.ts';
 import { listQueuesCall } from './named-queues/added-partitions.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
-import { partitionCall } from './partitions.ts';
+import { catalogLog, deleteRecords, describeProducers, describeTopic, markTransaction, offsets } from './partitions.ts';
 import { checkActorsCall, connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
 import { PoolCalls } from './pool-calls.ts';
 import { queueCall } from './queues.ts';
@@ -47,7 +47,7 @@ import { groupCallWithRocketmq } from './rocketmq-groups.ts';
 import { schedulingCall } from './scheduling.ts';
 import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
-import { transactionCall } from './transactions.ts';
+import { endTransaction, inspectTransaction, joinTransaction, openProducer, transactions } from './transactions.ts';
 import { undoableGroupCall } from './undo/offsets.ts';
 import { undoCall } from './undo/undo.ts';
 
@@ -60,12 +60,12 @@ type Handled = Exclude<Forwarded['call'], AccessRequest['call'] | 'authenticate'
 type Handler<Call> = (context: RequestContext, request: Forwarded & { readonly call: Call }, done: Done) => void;
 
 const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
-  offsets: partitionCall,
-  deleteRecords: partitionCall,
-  describeTopic: partitionCall,
-  catalogLog: partitionCall,
-  markTransaction: partitionCall,
-  describeProducers: partitionCall,
+  offsets,
+  deleteRecords,
+  describeTopic,
+  catalogLog,
+  markTransaction,
+  describeProducers,
   findMessages,
   dependents: dependentsCall,
   previewDeleteTopics: previewCall,
@@ -76,11 +76,11 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   createTopic: changeTopic,
   alterTopic: changeTopic,
   deleteTopic: changeTopic,
-  openProducer: transactionCall,
-  joinTransaction: transactionCall,
-  endTransaction: transactionCall,
-  inspectTransaction: transactionCall,
-  transactions: transactionCall,
+  openProducer,
+  joinTransaction,
+  endTransaction,
+  inspectTransaction,
+  transactions,
   quotas: quotaCall,
   alterQuota: quotaCall,
   defaults: defaultsCall,

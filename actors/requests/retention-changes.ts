@@ -17,7 +17,7 @@ import { runTask, type Task, wait } from '../messaging/task.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
 import { checkKeyPlacement, type MeasuredLog, measureLogs } from './key-placement.ts';
-import { catalogStep, type Done, type RequestContext, refuse } from './request-context.ts';
+import { catalogStep, type Done, orRefuse, type RequestContext } from './request-context.ts';
 import { keepMsOf } from './undo/kind.ts';
 
 /** `undo` is the id that an operator wants the entry to get. */
@@ -33,7 +33,7 @@ export function changeSettings<Type extends Answer>(
   done: Done,
   then: (reply: CatalogReply<Type>) => void,
 ): void {
-  runTask(submitSettings<Type>(context, call), (reply) => (reply.ok ? then(reply.value) : refuse(done, reply.fault)));
+  runTask(submitSettings<Type>(context, call), orRefuse(done, then));
 }
 
 export function* submitSettings<Type extends Answer>(

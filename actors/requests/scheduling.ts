@@ -27,17 +27,22 @@ import {
   schedulerAddress,
   schedulerOf,
 } from '../scheduler/contract.ts';
-import { type Done, gatherWhole, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import {
+  type Done,
+  gatherWhole,
+  NO_HOLDS,
+  RESPONSE_MS_MAX,
+  type RequestContext,
+  refuse,
+  respondTo,
+} from './request-context.ts';
 
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
   if (request.call === 'claimChecks')
     claimChecks(context, { ...request, principal: context.principal?.() ?? request.principal }, done);
   else if (request.call === 'countScheduled') countScheduled(context, request, done);
   else if (request.call === 'listScheduled' && mayHaveGuests(request)) listBoth(context, request, done);
-  else
-    askScheduler(context, ownerOf(request), withSender(context, request), (reply) =>
-      reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
-    );
+  else askScheduler(context, ownerOf(request), withSender(context, request), respondTo(done));
 }
 
 function ownerOf(request: Extract<SchedulingRequest, { topic: unknown }>): PartitionId {

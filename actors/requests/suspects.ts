@@ -10,10 +10,8 @@ import { PAUSE_MS } from '../../src/core/delivery/suspects.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { AcquireRequest, QueueReply } from '../../src/requests/queues.ts';
-import { queueLogsInUse } from '../delivery/in-use.ts';
-import { gatherEach } from '../messaging/gather.ts';
 import { SUSPECT_COMMAND, type SuspectAnswer, type SuspectNotice } from '../queue-coordinator/contract.ts';
-import { askBriefly, askCoordinator } from './ask-queue-coordinator.ts';
+import { askAllBriefly, askCoordinator } from './ask-queue-coordinator.ts';
 import type { RequestContext } from './request-context.ts';
 
 /** Nothing tells a part that the consumer has finished elsewhere. The wait varies, so that two parts do not race again. */
@@ -60,16 +58,10 @@ function notifyWhileQuiet(context: RequestContext, notice: SuspectNotice): void 
 
 /** A coordinator that does not answer may have given the consumer a message. One of 0.6.0 lacks the command, and is not waited for. */
 function notify(context: RequestContext, command: SuspectNotice, then: (answers: SuspectAnswer[]) => void): void {
-  gatherEach<PartitionId, SuspectAnswer>(
-    queueLogsInUse(context.metadata),
-    (log, answer) =>
-      askBriefly(context, log, { call: 'queueCommand', extension: SUSPECT_COMMAND, scope: '', command }, (reply) =>
-        answer(
-          reply.ok
-            ? (reply.value as { result: SuspectAnswer }).result
-            : { isBusy: reply.fault.code !== 'UNKNOWN_CALL', isQuiet: false },
-        ),
-      ),
-    then,
-  );
+  const answerOf = (reply: Result<QueueReply>): SuspectAnswer =>
+    reply.ok
+      ? (reply.value as { result: SuspectAnswer }).result
+      : { isBusy: reply.fault.code !== 'UNKNOWN_CALL', isQuiet: false };
+  const ask = { call: 'queueCommand', extension: SUSPECT_COMMAND, scope: '', command } as const;
+  askAllBriefly(context, ask, (replies) => then(replies.map(answerOf)));
 }

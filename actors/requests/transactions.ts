@@ -6,13 +6,13 @@
 import { PATTERN_TOO_COSTLY, Pattern } from '../../src/core/group/pattern.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
 import type { PackedPartition } from '../../src/core/transaction/record.ts';
-import { type Fault, failed, type Result } from '../../src/model/faults.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type {
   JoinTransactionReply,
   JoinTransactionRequest,
-  TransactionRequest,
   TransactionSummary,
 } from '../../src/requests/transactions.ts';
 import { gatherEach } from '../messaging/gather.ts';
@@ -35,51 +35,35 @@ import {
   refuse,
 } from './request-context.ts';
 
-/** Excludes the admin requests that go directly to partitions. */
-type CoordinatorCall = Exclude<TransactionRequest, { readonly call: 'markTransaction' | 'describeProducers' }>;
+export function openProducer(context: RequestContext, request: RequestOf<'openProducer'>, done: Done): void {
+  const open = { ...request, call: 'open', openedAt: context.openedAt, allowance: allowanceOf(context) } as const;
+  askOwner(context, open, done, (reply) => done({ ...reply, call: 'openProducer' }, NO_HOLDS));
+}
 
-export function transactionCall(context: RequestContext, request: CoordinatorCall, done: Done): void {
-  const { openedAt } = context;
-  switch (request.call) {
-    case 'openProducer': {
-      const { call: _, ...asked } = request;
-      ask(
-        context,
-        transactionsOf(asked.transaction),
-        { ...asked, call: 'open', openedAt, allowance: allowanceOf(context) },
-        (result) => {
-          if (!result.ok) refuse(done, result.fault);
-          else if (result.value.call === 'open') done({ ...result.value, call: 'openProducer' }, NO_HOLDS);
-        },
-      );
-      break;
-    }
-    case 'endTransaction': {
-      const { call: _, ...asked } = request;
-      ask(context, transactionsOf(asked.transaction), { ...asked, call: 'end', openedAt }, (result) => {
-        if (!result.ok) refuse(done, result.fault);
-        else if (result.value.call === 'end') done({ ...result.value, call: 'endTransaction' }, NO_HOLDS);
-      });
-      break;
-    }
-    case 'inspectTransaction':
-      ask(
-        context,
-        transactionsOf(request.transaction),
-        { call: 'inspect', transaction: request.transaction },
-        (result) => {
-          if (!result.ok) refuse(done, result.fault);
-          else if (result.value.call === 'inspect') done(result.value.report, NO_HOLDS);
-        },
-      );
-      break;
-    case 'joinTransaction':
-      joinTransaction(context, request, done);
-      break;
-    case 'transactions':
-      transactions(context, request.pattern ?? '', done);
-      break;
-  }
+export function endTransaction(context: RequestContext, request: RequestOf<'endTransaction'>, done: Done): void {
+  const end = { ...request, call: 'end', openedAt: context.openedAt } as const;
+  askOwner(context, end, done, (reply) => done({ ...reply, call: 'endTransaction' }, NO_HOLDS));
+}
+
+export function inspectTransaction(
+  context: RequestContext,
+  request: RequestOf<'inspectTransaction'>,
+  done: Done,
+): void {
+  const { transaction } = request;
+  askOwner(context, { call: 'inspect', transaction }, done, ({ report }) => done(report, NO_HOLDS));
+}
+
+/** Asks the coordinator of a transactional id. If it refuses, the client's request is refused too. */
+function askOwner<Call extends Exclude<TransactionsCall, { readonly call: 'list' }>>(
+  context: RequestContext,
+  asked: Call,
+  done: Done,
+  then: (reply: TransactionsReply & { readonly call: Call['call'] }) => void,
+): void {
+  ask(context, transactionsOf(asked.transaction), asked, (result) =>
+    result.ok ? then(result.value as Parameters<typeof then>[0]) : refuse(done, result.fault),
+  );
 }
 
 function ask(
@@ -101,7 +85,8 @@ function ask(
   );
 }
 
-function transactions(context: RequestContext, text: string, done: Done): void {
+export function transactions(context: RequestContext, request: RequestOf<'transactions'>, done: Done): void {
+  const text = request.pattern ?? '';
   const pattern = Pattern.compile(text);
   if (!pattern.ok) {
     refuse(done, pattern.fault);
@@ -121,7 +106,7 @@ function transactions(context: RequestContext, text: string, done: Done): void {
 }
 
 /** Adds partitions atomically: if one does not exist, none is added. */
-function joinTransaction(context: RequestContext, request: JoinTransactionRequest, done: Done): void {
+export function joinTransaction(context: RequestContext, request: JoinTransactionRequest, done: Done): void {
   const { call: _, places, ...asked } = request;
   const { openedAt } = context;
   const locate = context.topics.locate.bind(context.topics);
@@ -131,24 +116,18 @@ function joinTransaction(context: RequestContext, request: JoinTransactionReques
       const where = found[index];
       return where?.ok === true ? [[where.value, topic, partition]] : [];
     });
-    if (lost) {
-      respondToJoin(
+    if (lost)
+      return respondToJoin(
         places,
         found,
-        () => failed('TRANSACTION_ABORTABLE', 'another partition does not exist').fault,
+        () => fault('TRANSACTION_ABORTABLE', 'another partition does not exist'),
         done,
       );
-      return;
-    }
-    ask(context, transactionsOf(asked.transaction), { ...asked, call: 'join', places: packed, openedAt }, (result) => {
-      if (!result.ok) refuse(done, result.fault);
-      else if (result.value.call === 'join') {
-        const { all } = result.value;
-        const missing = new Set(all ? [] : result.value.missing);
-        const wrong = (partition: PartitionId): Fault | null =>
-          missing.has(partition) ? failed('TRANSACTION_ABORTABLE', 'not part of the transaction').fault : null;
-        respondToJoin(places, found, wrong, done);
-      }
+    askOwner(context, { ...asked, call: 'join', places: packed, openedAt }, done, (joined) => {
+      const missing = new Set(joined.all ? [] : joined.missing);
+      const wrong = (partition: PartitionId): Fault | null =>
+        missing.has(partition) ? fault('TRANSACTION_ABORTABLE', 'not part of the transaction') : null;
+      respondToJoin(places, found, wrong, done);
     });
   });
 }

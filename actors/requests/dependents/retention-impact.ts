@@ -1,5 +1,6 @@
 /** Counts what a change of topic settings deletes, and for whom. */
 
+import { appendTo } from '../../../src/model/collections.ts';
 import {
   type Backlogs,
   type Dependent,
@@ -124,10 +125,7 @@ function noteOverflow(survey: Survey, dependents: readonly Dependent[]): void {
 function noteLosses(survey: Survey, lowered: ReadonlyMap<Topic, TopicSettings>): void {
   const namesByLoss = new Map<string, string[]>();
   for (const [{ name, settings }, after] of lowered)
-    for (const loss of topicLosses(settings, after)) {
-      if (!namesByLoss.has(loss)) namesByLoss.set(loss, []);
-      namesByLoss.get(loss)?.push(name);
-    }
+    for (const loss of topicLosses(settings, after)) appendTo(namesByLoss, loss, name);
   for (const [loss, names] of namesByLoss) {
     const isListed = names.length <= NAMED_MAX && names.every((name) => survey.mayDescribe('topic', name));
     const where = isListed ? names.sort().join(', ') : `${names.length} topic${names.length === 1 ? '' : 's'}`;

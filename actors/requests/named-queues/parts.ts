@@ -17,6 +17,7 @@ import {
   RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
+  resultOf,
 } from '../request-context.ts';
 
 /** Time for the winner of a conflict to become visible on this shard. */
@@ -27,9 +28,7 @@ export function askQueue<R extends QueueRequest>(
   request: R,
   then: (reply: Result<ReplyOf<R['call']>>) => void,
 ): void {
-  queueCall(context, request, (reply) =>
-    then(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(reply as ReplyOf<R['call']>)),
-  );
+  queueCall(context, request, (reply) => then(resultOf<R['call']>(reply)));
 }
 
 /** Calls `then` if all requests succeed; otherwise rejects the client's request. */
@@ -67,14 +66,32 @@ export function sourcesOf(
   return new Map([...topics].map(([name, own]) => [name, [...own].map((topic) => metadata.topic(topic)?.name)]));
 }
 
+interface DocumentPlace {
+  readonly namespace: DocumentNamespace;
+  readonly key: string;
+  readonly principal?: Principal;
+}
+
+/** {@link updateDocument} as a step of a task. */
+export const documentStep = (
+  context: RequestContext,
+  place: DocumentPlace,
+  decide: () => Result<object>,
+): Task<Result<unknown>> =>
+  wait((resume) =>
+    updateDocument(
+      context,
+      place,
+      decide,
+      (refusal) => resume(resultOf(refusal)),
+      () => resume(ok(null)),
+    ),
+  );
+
 /** Writes the value that `decide` derives from the current metadata, and decides again after a concurrent write. */
 export function updateDocument<T>(
   context: RequestContext,
-  {
-    namespace,
-    key,
-    principal,
-  }: { readonly namespace: DocumentNamespace; readonly key: string; readonly principal?: Principal },
+  { namespace, key, principal }: DocumentPlace,
   decide: () => Result<T | null>,
   done: Done,
   then: (value: T | null) => void,

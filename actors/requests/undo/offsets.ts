@@ -24,7 +24,7 @@ import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.
 import type { GroupRequest } from '../../coordinator/contract.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { restoreGroupLimits } from '../group-limits.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { type Done, type RequestContext, respondTo, resultOf } from '../request-context.ts';
 import { denyAfterWait } from '../request-guard.ts';
 import { groupCallWithRocketmq, isFromOutside, keyOf } from '../rocketmq-groups.ts';
 import { changeEntries, deletedTopicOf, keepMsOf, type UndoKind } from './kind.ts';
@@ -49,8 +49,7 @@ const ADMIN_CLIENT = /^adminclient-/;
 const roles = new WeakMap<RequestContext, 'tool' | 'application' | 'undecided'>();
 
 function* ask<R extends GroupRequest>(context: RequestContext, request: R): Task<Result<ReplyOf<R['call']>>> {
-  const reply = yield* wait<Reply | null>((resume) => groupCallWithRocketmq(context, request, resume));
-  return reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(reply as ReplyOf<R['call']>);
+  return resultOf<R['call']>(yield* wait<Reply | null>((resume) => groupCallWithRocketmq(context, request, resume)));
 }
 
 const faultsIn = (reply: object | null): (Fault | undefined)[] =>
@@ -81,10 +80,7 @@ export function undoableGroupCall(context: RequestContext, request: GroupRequest
   const allowed =
     call === 'resetGroup' && wasDeleted(context, request.group) ? { ...request, creates: true as const } : request;
   if (change === null) groupCallWithRocketmq(context, allowed, done);
-  else
-    runTask(changeUndoably(context, allowed, change), (reply) =>
-      reply.ok ? done(reply.value, NO_HOLDS) : refuse(done, reply.fault),
-    );
+  else runTask(changeUndoably(context, allowed, change), respondTo(done));
 }
 
 /** Whether a commit from outside is for a group that consumers have joined, or moves an offset back. */
@@ -244,9 +240,8 @@ export const OFFSETS_KIND: UndoKind<OffsetsUndo> = {
     if (validateOnly) return ok(impact);
 
     const { limits } = entry;
-    const limited =
-      limits && (yield* wait<Reply | null>((resume) => restoreGroupLimits(context, group, limits, resume)));
-    if (limited?.call === 'refused') return { ok: false, fault: limited.fault };
+    const limited = limits && (yield* restoreGroupLimits(context, group, limits));
+    if (limited?.ok === false) return limited;
     const offsets = kept.filter(({ offset }) => offset >= 0);
     const places = kept.filter(({ offset }) => offset < 0);
     const requests: GroupRequest[] = [];

@@ -1,7 +1,7 @@
 /** Undoes the deletion, purge, clean or reset of a queue. The queue coordinators keep the messages; see their undo/ folder. */
 import { type Action, CLUSTER } from '../../../src/model/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { Impact } from '../../../src/model/impact.ts';
 import { messagesText } from '../../../src/model/impact-text.ts';
@@ -15,12 +15,12 @@ import { protectedQueue } from '../../../src/model/protection.ts';
 import { coordinatorOfScope, QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import { mayProceedUnkept, type QueueUndo, undoEntries } from '../../../src/model/undo.ts';
 import type { QueueReply, QueueRequest } from '../../../src/requests/queues.ts';
-import type { Reply, ReplyOf } from '../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { RETURN_COMMAND, type ReturnCommand, type Returned } from '../../queue-coordinator/contract.ts';
-import { askCoordinator } from '../ask-queue-coordinator.ts';
-import { askQueue, updateDocument } from '../named-queues/parts.ts';
+import { askCoordinator, commandResult } from '../ask-queue-coordinator.ts';
+import { askQueue, documentStep } from '../named-queues/parts.ts';
 import type { RequestContext } from '../request-context.ts';
 import { denyAfterWait } from '../request-guard.ts';
 import { changeEntries, deletedTopicOf, keepMsOf, type UndoKind } from './kind.ts';
@@ -40,8 +40,7 @@ function* command<T>(
   given: unknown,
 ): Task<Result<T>> {
   const request = { call: 'queueCommand', extension, scope, command: given } as const;
-  const reply = yield* wait<Result<QueueReply>>((resume) => askCoordinator(context, log, request, resume));
-  return reply.ok ? ok((reply.value as { result: T }).result) : reply;
+  return commandResult(yield* wait<Result<QueueReply>>((resume) => askCoordinator(context, log, request, resume)));
 }
 
 /** Stores the entry of a named queue before its definition is deleted. Returns its id, unless nothing is kept. */
@@ -162,17 +161,7 @@ function protectionOf({ metadata }: RequestContext, { definition }: QueueUndo): 
 /** Puts the former definition back, and brings the parts in line that a worker has declared meanwhile. */
 function* define(context: RequestContext, definition: QueueDefinition): Task<Result<unknown>> {
   const { name, kind } = definition;
-  const written = yield* wait<Result<unknown>>((resume) => {
-    const refused = (reply: Reply | null): void =>
-      resume(reply?.call === 'refused' ? { ok: false, fault: reply.fault } : failed('INTERNAL', 'no reply'));
-    updateDocument(
-      context,
-      { namespace: QUEUE_DOCUMENTS, key: name },
-      () => ok(definition),
-      refused,
-      () => resume(ok(null)),
-    );
-  });
+  const written = yield* documentStep(context, { namespace: QUEUE_DOCUMENTS, key: name }, () => ok(definition));
   const listed = written.ok ? yield* ask(context, { call: 'listQueues', name, brief: true }) : written;
   if (!listed.ok) return listed;
   const settings = { ...QUEUE_DEFAULTS, ...definition.settings };

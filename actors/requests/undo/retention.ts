@@ -1,18 +1,17 @@
 /** Takes a shortened retention back, and finds the consumers that have skipped records meanwhile. */
 import { CLUSTER } from '../../../src/model/access.ts';
 import { type Dependent, droppedFor, type OffsetSpan } from '../../../src/model/dependents.ts';
-import { ok, type Result } from '../../../src/model/faults.ts';
+import { ok } from '../../../src/model/faults.ts';
 import type { Effect } from '../../../src/model/impact.ts';
 import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
 import { shellWord } from '../../../src/model/printable.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import type { RetentionUndo } from '../../../src/model/undo.ts';
-import { askCatalog } from '../../messaging/ask-catalog.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { allTopics } from '../dependents/dependents.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
-import { RESPONSE_MS_MAX, type RequestContext } from '../request-context.ts';
+import { catalogStep, type RequestContext } from '../request-context.ts';
 import type { UndoKind } from './kind.ts';
 
 /** For more topics, the commands that rewind consumers are not listed. */
@@ -37,14 +36,7 @@ export const RETENTION_KIND: UndoKind<RetentionUndo> = {
     const topics = all.value.filter(({ shortened }) => shortened?.some(({ undo }) => undo === entry.id));
     const survey = new Survey(context);
     const starts = new Map((validateOnly ? [] : yield* survey.measure(topics)).map(({ log, begin }) => [log, begin]));
-    const undone = yield* wait<Result<unknown>>((resume) =>
-      askCatalog(
-        context.actor,
-        { type: 'undoRetention', id: entry.id, validateOnly },
-        context.monotonic() + RESPONSE_MS_MAX,
-        resume,
-      ),
-    );
+    const undone = yield* catalogStep(context, { type: 'undoRetention', id: entry.id, validateOnly });
     if (!undone.ok) return undone;
     if (validateOnly)
       return ok({ deleted: 0, effects: [], notes: [`About ${messagesText(entry.messages)} can be read again.`] });
