@@ -5,6 +5,7 @@
  * for its name now.
  */
 
+import { onCode } from '../client/errors.ts';
 import { CallboardError } from '../client/index.ts';
 import { componentsOf, consumesTopic } from '../model/components.ts';
 import { type Dependent, handlesMessages, NO_ANSWER } from '../model/dependents.ts';
@@ -93,11 +94,6 @@ function formerConsumers(backup: Contents, cluster: Cluster, source: Topic, read
   return found;
 }
 
-function nullIfDenied(error: unknown): null {
-  if (error instanceof CallboardError && error.code === 'TOPIC_DENIED') return null;
-  throw error;
-}
-
 /** The consumers that would read a topic of this name. Null if the user may not describe the topic. */
 async function waitingFor(
   run: Run,
@@ -107,7 +103,7 @@ async function waitingFor(
   const deadline = performance.now() + run.timeoutMs;
   for (;;) {
     const reply = await call(run, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
-      nullIfDenied,
+      onCode('TOPIC_DENIED', null),
     );
     const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
     if (missing === undefined)

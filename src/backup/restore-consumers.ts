@@ -4,6 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import { onCode } from '../client/errors.ts';
 import { CallboardError } from '../client/index.ts';
 import type { RestoredTopic } from '../model/backup.ts';
 import { FORMATS_DOCUMENTS } from '../model/features.ts';
@@ -76,9 +77,8 @@ async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]>
 /** The deletion is final, because its undo would mix the outdated state with the restored one. */
 async function deleteState(run: Run, name: string): Promise<void> {
   const undo = newUndoId(randomUUID());
-  const unless = (code: string) => (error: CallboardError) => error.code === code || Promise.reject(error);
-  await call(run, { call: 'deleteTopic', name, undo }).catch(unless('UNKNOWN_TOPIC'));
-  await call(run, { call: 'undo', action: 'forget', id: undo }).catch(unless('UNKNOWN_UNDO'));
+  await call(run, { call: 'deleteTopic', name, undo }).catch(onCode('UNKNOWN_TOPIC', null));
+  await call(run, { call: 'undo', action: 'forget', id: undo }).catch(onCode('UNKNOWN_UNDO', null));
 }
 
 /** Waits for a step that may outlast its request, and repeats it after a failover. */

@@ -28,7 +28,7 @@ import type {
   NodeReply,
 } from '../requests/request.ts';
 import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
-import { CallboardError, toError } from './errors.ts';
+import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { CallOptions } from './network/call.ts';
@@ -444,8 +444,7 @@ export class Admin {
     options: CallOptions = {},
   ): Promise<void> {
     checkOptions(this.#connection.reporter, 'admin.movePartition()', options, CALL_OPTIONS);
-    if (replicas?.length === 0)
-      throw new CallboardError('INVALID_OPTION', 'replicas is empty; give node ids, or null to cancel');
+    if (replicas?.length === 0) throw invalidOption('replicas is empty; give node ids, or null to cancel');
     const partition = await this.#partitionId(topic, index, options);
     await this.#change({ kind: 'move', moves: [{ partition, replicas: (replicas ?? []) as NodeId[] }] }, options);
   }
@@ -502,10 +501,7 @@ export class Admin {
     checkOptions(this.#connection.reporter, 'admin.throttleMoves()', options, callOptions('node'));
     const { node, ...call } = options;
     if (bytesPerSecond !== null && !(Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0))
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `bytesPerSecond is ${bytesPerSecond}; give an integer from 0, or null`,
-      );
+      throw invalidOption(`bytesPerSecond is ${bytesPerSecond}; give an integer from 0, or null`);
     const rate = bytesPerSecond ?? NO_THROTTLE;
     await this.#change({ kind: 'throttle', ...(node !== undefined && { node }), send: rate, receive: rate }, call);
   }

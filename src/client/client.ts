@@ -28,7 +28,7 @@ import { Broadcast, type BroadcastOptions } from './consumer/broadcast.ts';
 import { isInCallback, outsideCallback } from './consumer/callback-scope.ts';
 import { Consumer, type ConsumerOptions } from './consumer/consumer.ts';
 import { Reader, type ReaderOptions } from './consumer/reader.ts';
-import { aborted, CallboardError } from './errors.ts';
+import { aborted, CallboardError, invalidOption } from './errors.ts';
 import { type FindOptions, find } from './fetch/find.ts';
 import { checkHandler, graceOf, type WorkerCloseOptions } from './handlers.ts';
 import { checkInterceptors, type Interceptor, type InterceptorOptions, interceptSend } from './interceptors.ts';
@@ -105,7 +105,7 @@ export async function connect(
 ): Promise<Client> {
   const namesServers = typeof first === 'string' || first instanceof URL || Array.isArray(first);
   if (!namesServers && first !== undefined && typeof first !== 'object')
-    throw new CallboardError('INVALID_OPTION', `connect() takes 'host:port' or options, not a ${typeof first}`);
+    throw invalidOption(`connect() takes 'host:port' or options, not a ${typeof first}`);
   const options: ConnectOptions = namesServers
     ? { ...second, ...(first !== '' && { servers: [first].flat().map(String) }) }
     : ((first as ConnectOptions | undefined) ?? second ?? {});
@@ -313,11 +313,7 @@ export class Client {
   jobs<Types extends JobTypes<Types> = UntypedJobs>(name: string, options?: JobsOptions): Jobs<Types> {
     this.#check('jobs()', options ?? {}, JOBS_OPTIONS);
     const checked = checkName('topic', resultsTopicOf(requiredName('name', name)));
-    if (!checked.ok)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `the name of a job queue is also that of topics: ${checked.fault.message}`,
-      );
+    if (!checked.ok) throw invalidOption(`the name of a job queue is also that of topics: ${checked.fault.message}`);
     const jobs = (options === undefined && this.#jobs.get(name)) || new Jobs(this.#hostJobs(), name, options ?? {});
     if (options === undefined) this.#jobs.set(name, jobs);
     return jobs as unknown as Jobs<Types>;
@@ -330,7 +326,7 @@ export class Client {
   actors<State = unknown>(name: string): Actors<State> {
     this.#checkOpen();
     if (!/^[A-Za-z][\w-]{0,63}$/.test(requiredName('name', name)))
-      throw new CallboardError('INVALID_OPTION', `name must be a plugin's name, not ${JSON.stringify(name)}`);
+      throw invalidOption(`name must be a plugin's name, not ${JSON.stringify(name)}`);
     const send = async (message: OutgoingMessage): Promise<Sent> => {
       this.#checkOpen();
       this.#actorSender ??= new SharedSender(
@@ -524,10 +520,7 @@ export class Client {
   #check(where: string, options: unknown, rules: OptionRules): void {
     this.#checkOpen();
     if (typeof options !== 'object' && rules !== PRODUCER_OPTIONS && rules !== REQUEST_OPTIONS)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `${where} takes an object with the options ${[...rules.names].join(', ')}`,
-      );
+      throw invalidOption(`${where} takes an object with the options ${[...rules.names].join(', ')}`);
     checkOptions(this.#connection.reporter, where, options, rules);
     checkInterceptors(this.#connection.reporter, options ?? {});
   }

@@ -1,5 +1,5 @@
 /** The options of `connect`, and their validation. */
-import { CallboardError } from './errors.ts';
+import { type CallboardError, invalidOption } from './errors.ts';
 import { checkInterceptors, type InterceptorOptions } from './interceptors.ts';
 import type { BackoffOptions } from './network/backoff.ts';
 import type { BootstrapOptions } from './network/bootstrap.ts';
@@ -91,9 +91,9 @@ export function checkConnectOptions(options: ConnectOptions): Reporter {
     logger !== undefined &&
     !(['info', 'warn', 'error'] as const).every((level) => typeof logger?.[level] === 'function')
   )
-    throw new CallboardError('INVALID_OPTION', 'logger must have the methods info, warn and error, as console does');
+    throw invalidOption('logger must have the methods info, warn and error, as console does');
   if (onStatus !== undefined && typeof onStatus !== 'function')
-    throw new CallboardError('INVALID_OPTION', `onStatus must be a function, not ${typeof onStatus}`);
+    throw invalidOption(`onStatus must be a function, not ${typeof onStatus}`);
   const reporter = new Reporter(logger, options.clock);
   checkOptions(reporter, 'connect()', options, (server ?? servers) === undefined ? RULES_WITHOUT_SERVER : RULES);
   checkOptions(reporter, 'the backoff of connect()', options.backoff, BACKOFF_RULES);

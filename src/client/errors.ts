@@ -115,6 +115,17 @@ function isClientCode(code: FaultCode | ClientCode): code is ClientCode {
   return Object.hasOwn(clientKinds, code);
 }
 
+/** Creates the error for an argument or option that the caller must correct. */
+export const invalidOption = (message: string): CallboardError => new CallboardError('INVALID_OPTION', message);
+
+/** Returns a rejection handler that turns an error with this code into `value`, and rethrows any other. */
+export function onCode<const T>(code: CallboardError['code'], value: T): (error: unknown) => T {
+  return (error) => {
+    if (toError(error).code !== code) throw error;
+    return value;
+  };
+}
+
 /** Creates an ABORTED error whose cause is the signal's reason. */
 export function aborted(signal: AbortSignal): CallboardError {
   return new CallboardError('ABORTED', 'the call was aborted', { cause: signal.reason });

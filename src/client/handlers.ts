@@ -1,6 +1,6 @@
 /** Tracks the running handlers of a consumer or queue worker: their timeouts, and the signals of their messages. */
 
-import { CallboardError } from './errors.ts';
+import { CallboardError, invalidOption } from './errors.ts';
 import type { Message } from './message.ts';
 import { advice, checkOptions, type OptionRules, rulesOf, SIGNAL_OPTION } from './option-check.ts';
 import { type Duration, duration, positive } from './options.ts';
@@ -54,8 +54,7 @@ export const BATCH_MESSAGES_DEFAULT = 100;
 
 export function checkHandler(where: string, handler: unknown): void {
   if (typeof handler !== 'function')
-    throw new CallboardError(
-      'INVALID_OPTION',
+    throw invalidOption(
       `${where} takes a function and then its options, such as (message) => {}, not a value of type ${typeof handler}`,
     );
 }

@@ -1,7 +1,7 @@
 /** Public message types, with validation and size estimates for outgoing messages. */
 
 import type { RecordHeader } from '../model/record.ts';
-import { CallboardError } from './errors.ts';
+import { type CallboardError, invalidOption } from './errors.ts';
 import { advice, describeUnknown, isRefused, rulesOf } from './option-check.ts';
 import type { Duration } from './options.ts';
 import type { Reporter } from './reporter.ts';
@@ -125,7 +125,7 @@ export function checkMembers(message: OutgoingMessage, reporter?: Reporter): Cal
   for (const name in message) {
     if (MEMBERS.names.has(name) || RECEIVED_MEMBERS.has(name) || Reflect.get(message, name) === undefined) continue;
     const describe = (): string => describeUnknown('a message', name, MEMBERS, 'member');
-    if (message.value === undefined || isRefused(name, MEMBERS)) return wrong(describe());
+    if (message.value === undefined || isRefused(name, MEMBERS)) return invalidOption(describe());
     reporter?.mistake(`message ${name}`, describe);
   }
   return null;
@@ -133,28 +133,26 @@ export function checkMembers(message: OutgoingMessage, reporter?: Reporter): Cal
 
 export function refuseDeduplication({ deduplication }: OutgoingMessage, what: string): void {
   if (deduplication !== undefined)
-    throw wrong(`${what} cannot have deduplication; send() and schedule() with a delay can`);
+    throw invalidOption(`${what} cannot have deduplication; send() and schedule() with a delay can`);
 }
 
 /** Returns the validation error, or null if the known members are valid. */
 export function checkMessage(message: OutgoingMessage): CallboardError | null {
   if (typeof message !== 'object' || message === null)
-    return wrong(`a message must be an object such as { topic, value }, not ${typeof message}`);
+    return invalidOption(`a message must be an object such as { topic, value }, not ${typeof message}`);
   const { topic, key, value, timestamp, headers } = message;
-  if (typeof topic !== 'string') return wrong(`topic must be a string, not ${typeof topic}`);
-  if (!isPayload(key)) return wrong(`key must be a string, a Uint8Array or null, not ${typeof key}`);
-  if (!isPayload(value)) return wrong(`value must be a string, a Uint8Array or null, not ${typeof value}`);
+  if (typeof topic !== 'string') return invalidOption(`topic must be a string, not ${typeof topic}`);
+  if (!isPayload(key)) return invalidOption(`key must be a string, a Uint8Array or null, not ${typeof key}`);
+  if (!isPayload(value)) return invalidOption(`value must be a string, a Uint8Array or null, not ${typeof value}`);
   if (timestamp !== undefined && !(Number.isSafeInteger(timestamp) && timestamp >= 0))
-    return wrong(`timestamp must be a non-negative integer in milliseconds, not ${timestamp}`);
+    return invalidOption(`timestamp must be a non-negative integer in milliseconds, not ${timestamp}`);
   if (headers === undefined) return null;
-  if (typeof headers !== 'object') return wrong(`headers must be an object or an array, not ${typeof headers}`);
+  if (typeof headers !== 'object') return invalidOption(`headers must be an object or an array, not ${typeof headers}`);
   const bad = recordHeaders(headers).find((header) => typeof header.key !== 'string' || !isPayload(header.value));
   return bad === undefined
     ? null
-    : wrong(`header ${String(bad.key)} must be a string, a finite number, a Uint8Array or null`);
+    : invalidOption(`header ${String(bad.key)} must be a string, a finite number, a Uint8Array or null`);
 }
-
-const wrong = (message: string): CallboardError => new CallboardError('INVALID_OPTION', message);
 
 function isPayload(payload: unknown): boolean {
   return payload === null || payload === undefined || typeof payload === 'string' || payload instanceof Uint8Array;

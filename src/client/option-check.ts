@@ -3,7 +3,7 @@
  * lose messages or send them to the wrong place or at the wrong time. Any other causes one warning.
  */
 import { nearest } from '../model/nearest.ts';
-import { CallboardError } from './errors.ts';
+import { invalidOption } from './errors.ts';
 import type { Reporter } from './reporter.ts';
 
 /** Maps an unknown name to what the caller should write instead. */
@@ -86,13 +86,13 @@ export function checkOptions(reporter: Reporter, where: string, options: unknown
     options instanceof AbortSignal
   ) {
     const text = `${where} takes an object with the options ${[...rules.names].join(', ')}, not a value of type ${Object(options).constructor.name}`;
-    if (rules.strict) throw new CallboardError('INVALID_OPTION', text);
+    if (rules.strict) throw invalidOption(text);
     reporter.mistake(where, () => text);
     return;
   }
   for (const name of Object.keys(options)) {
     if (rules.names.has(name) || Reflect.get(options, name) === undefined) continue;
-    if (isRefused(name, rules)) throw new CallboardError('INVALID_OPTION', describeUnknown(where, name, rules));
+    if (isRefused(name, rules)) throw invalidOption(describeUnknown(where, name, rules));
     reporter.mistake(`${where} ${name}`, () => describeUnknown(where, name, rules));
   }
 }

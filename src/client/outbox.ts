@@ -3,7 +3,7 @@
 import { JOB, jobQueueNameProblem } from '../model/job.ts';
 import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxTablesOf } from '../model/outbox.ts';
 import { checkName } from '../model/topic.ts';
-import { CallboardError } from './errors.ts';
+import { invalidOption } from './errors.ts';
 import { JOB_OPTION_NAMES, JOB_RULES, jobMessage } from './jobs/record.ts';
 import type { JobData, JobName, JobOptions, JobTypes, NewJob, UntypedJobs } from './jobs/types.ts';
 import { checkMessage, type OutgoingMessage, type Payload, recordHeaders } from './message.ts';
@@ -48,8 +48,6 @@ const MESSAGE = rulesOf<OutboxMessage>(
 const ADD_OPTIONS = rulesOf<JobOptions>(JOB_OPTION_NAMES, JOB_RULES);
 const BULK_MEMBERS = rulesOf<NewJob<UntypedJobs>>({ ...JOB_OPTION_NAMES, name: 1, data: 1 }, JOB_RULES);
 
-const invalid = (text: string): CallboardError => new CallboardError('INVALID_OPTION', text);
-
 const insertInto = (table: string): string => `\
 INSERT INTO ${table} (topic, key, value, key_bytes, value_bytes, headers, message_time, job, job_id, run_at, priority, attempts, backoff)
 SELECT topic, key, value, decode(key_bytes, 'base64'), decode(value_bytes, 'base64'), headers::json,
@@ -79,7 +77,7 @@ function messageRow(message: OutboxMessage): object {
   if (problem !== null) throw problem;
   const { topic, key, value, headers, timestamp } = message;
   const name = checkName('topic', topic);
-  if (!name.ok) throw invalid(name.fault.message);
+  if (!name.ok) throw invalidOption(name.fault.message);
   return { topic, ...columnOf('key', key), ...columnOf('value', value), headers: headersJson(headers), ms: timestamp };
 }
 
@@ -88,9 +86,11 @@ function jobRow(queue: string, job: NewJob<UntypedJobs>): object {
   const { headers, ...message } = jobMessage(queue, name, data, job);
   const unstorable = (['replace', 'runMsMax', 'stallsMax'] as const).find((option) => job[option]);
   if (unstorable)
-    throw invalid(`an outbox has no column for ${unstorable}; add the job with client.jobs(), or set it in work()`);
+    throw invalidOption(
+      `an outbox has no column for ${unstorable}; add the job with client.jobs(), or set it in work()`,
+    );
   const problem = jobQueueNameProblem(queue);
-  if (problem !== undefined) throw invalid(`in job queue ${queue}, ${problem}`);
+  if (problem !== undefined) throw invalidOption(`in job queue ${queue}, ${problem}`);
   if (id !== undefined) checkId(id);
   const delay = delayMs === undefined ? undefined : duration('delayMs', delayMs);
   return { ...messageRow(message), job: name, id, delay, priority, attempts, backoff: headers[JOB.backoff] };
@@ -108,11 +108,12 @@ function jobRow(queue: string, job: NewJob<UntypedJobs>): object {
 export function outbox(connection: OutboxConnection, options: OutboxOptions = {}): Outbox {
   const reporter = new Reporter();
   checkOptions(reporter, 'outbox()', options, OPTIONS);
-  if (typeof connection?.query !== 'function') throw invalid('outbox() takes a connection with query(text, values)');
+  if (typeof connection?.query !== 'function')
+    throw invalidOption('outbox() takes a connection with query(text, values)');
   const tables = outboxTablesOf(options?.table ?? OUTBOX_TABLE);
-  if (tables === undefined) throw invalid(`table must be ${OUTBOX_TABLE_HELP}`);
+  if (tables === undefined) throw invalidOption(`table must be ${OUTBOX_TABLE_HELP}`);
   const insert = async <Item>(items: readonly Item[], rowOf: (item: Item) => object): Promise<void> => {
-    if (!Array.isArray(items)) throw invalid('sendBatch() and addBulk() take an array');
+    if (!Array.isArray(items)) throw invalidOption('sendBatch() and addBulk() take an array');
     if (items.length > 0) await connection.query(insertInto(tables.rows), [JSON.stringify(items.map(rowOf))]);
   };
   const sendBatch: Outbox['sendBatch'] = (messages) =>

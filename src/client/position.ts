@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 import { id, type Offset } from '../model/ids.ts';
 import type { OffsetAt, TopicIdPartition } from '../requests/topic-id-partition.ts';
-import { CallboardError } from './errors.ts';
+import { CallboardError, invalidOption } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 
@@ -17,7 +17,7 @@ export type Position = TimedPosition | { readonly offset: number };
 /** @throws CallboardError INVALID_OPTION unless `offset` is a non-negative integer. */
 export function wireOffset(offset: number): Offset {
   if (Number.isSafeInteger(offset) && offset >= 0) return id<Offset>(offset);
-  throw new CallboardError('INVALID_OPTION', `offset must be a non-negative integer, not ${offset}`);
+  throw invalidOption(`offset must be a non-negative integer, not ${offset}`);
 }
 
 /**
@@ -30,14 +30,11 @@ export function wirePosition(position: TimedPosition, option = 'position'): Offs
   if (typeof position !== 'object' || position === null || !('timestamp' in position)) {
     const accepted =
       "'begin', 'beginning', 'earliest', 'end', 'latest' or { timestamp } (readers also take { offset })";
-    throw new CallboardError('INVALID_OPTION', `${option} must be ${accepted}, not ${inspect(position)}`);
+    throw invalidOption(`${option} must be ${accepted}, not ${inspect(position)}`);
   }
   const { timestamp } = position;
   if (Number.isSafeInteger(timestamp) && timestamp >= 0) return { timestamp: id(timestamp) };
-  throw new CallboardError(
-    'INVALID_OPTION',
-    `timestamp must be a non-negative integer in milliseconds, not ${timestamp}`,
-  );
+  throw invalidOption(`timestamp must be a non-negative integer in milliseconds, not ${timestamp}`);
 }
 
 /**

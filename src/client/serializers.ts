@@ -3,7 +3,7 @@
 import { decode, encode } from '@msgpack/msgpack';
 import { retryTopicOf } from '../model/named-queue.ts';
 import { DEAD_LETTER } from '../model/properties.ts';
-import { CallboardError, toError } from './errors.ts';
+import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { Interceptor } from './interceptors.ts';
 import type { Message, OutgoingMessage } from './message.ts';
 
@@ -90,7 +90,7 @@ export function typedTopic<Value, Key = string>(
   formats: { readonly value: Serializer<Value>; readonly key?: Serializer<Key> },
 ): TypedTopic<Value, Key> {
   if (typeof formats?.value?.serialize !== 'function')
-    throw new CallboardError('INVALID_OPTION', 'typedTopic() takes a name and { value: serializer, key?: serializer }');
+    throw invalidOption('typedTopic() takes a name and { value: serializer, key?: serializer }');
   const keys = formats.key ?? (serializers.text() as unknown as Serializer<Key>);
   return {
     name,

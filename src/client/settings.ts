@@ -2,7 +2,7 @@
 import { parseBackoff } from '../model/backoff.ts';
 import type { QueueSettings } from '../model/queue.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity, unitsOf } from '../model/units.ts';
-import { CallboardError } from './errors.ts';
+import { CallboardError, invalidOption } from './errors.ts';
 
 type HasUnits = `${string}${'Ms' | 'Bytes'}${'' | 'Max' | 'Min'}` | 'bytesPerSecondMax';
 
@@ -21,7 +21,7 @@ export type QueueSettingsChange = { readonly [Name in keyof QueueSettings]?: Wit
 /** @throws CallboardError INVALID_SETTING for text that is not a quantity. The node checks everything else. */
 export function withoutUnits<Settings>(settings: WithUnits<Settings> | undefined): Partial<Settings> {
   if (settings !== undefined && typeof settings !== 'object')
-    throw new CallboardError('INVALID_OPTION', `settings must be an object, not ${typeof settings}`);
+    throw invalidOption(`settings must be an object, not ${typeof settings}`);
   const entries = Object.entries(settings ?? {}).map(([name, value]) => {
     if (name === 'backoff' && typeof value === 'number') return [name, { type: 'fixed', delayMs: value }];
     const units = name === 'bytesPerSecondMax' ? BYTE_UNITS : unitsOf(name);

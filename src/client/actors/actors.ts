@@ -19,7 +19,7 @@ import {
   snapshotOf,
 } from '../../model/keyed-actors.ts';
 import { payloadOf, strictJson } from '../../model/strict-json.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -136,7 +136,7 @@ export class Actors<State = unknown> {
     const { headers = [], requestId, ...rest } = options;
     const { reply } = actorTopicsOf(this.name);
     if (!`${rest.replyTo ?? reply}.`.startsWith(`${reply}.`))
-      throw invalid(`replyTo must be ${reply} or ${reply}.ANYTHING, not ${rest.replyTo}`);
+      throw invalidOption(`replyTo must be ${reply} or ${reply}.ANYTHING, not ${rest.replyTo}`);
     const message = { ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
     const hint = requestId === undefined ? AFTER_TIMEOUT.ask : AFTER_TIMEOUT.identified;
     return this.#request(message, rest, hint);
@@ -176,8 +176,9 @@ export class Actors<State = unknown> {
   async list(options: ActorListOptions = {}): Promise<ActorPage> {
     checkOptions(this.#host.connection.reporter, 'actors.list()', options, LIST_OPTIONS);
     const { prefix = '', after = '', limit = Number.MAX_SAFE_INTEGER, stopAfterMs } = options;
-    if (typeof prefix !== 'string' || typeof after !== 'string') throw invalid('prefix and after must be text');
-    if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit must be a positive integer, not ${limit}`);
+    if (typeof prefix !== 'string' || typeof after !== 'string') throw invalidOption('prefix and after must be text');
+    if (!Number.isSafeInteger(limit) || limit < 1)
+      throw invalidOption(`limit must be a positive integer, not ${limit}`);
     const query = { prefix, after, limit, matches: matcherOf(options), ...this.#timing(stopAfterMs) };
     const topic = await this.#stateTopic(options);
     if (hasFilter(options)) return topic.whileUnmoved(() => listActors(topic, query));
@@ -282,8 +283,6 @@ export class Actors<State = unknown> {
   }
 }
 
-const invalid = (message: string): CallboardError => new CallboardError('INVALID_OPTION', message);
-
 function validated<T>(encode: () => T): T {
   try {
     return encode();
@@ -294,9 +293,11 @@ function validated<T>(encode: () => T): T {
 
 export function checkKey(key: unknown): void {
   if (typeof key === 'string' && key.startsWith(REPLY_KEY_PREFIX))
-    throw invalid(`the keys that start with ${JSON.stringify(REPLY_KEY_PREFIX)} are reserved`);
+    throw invalidOption(`the keys that start with ${JSON.stringify(REPLY_KEY_PREFIX)} are reserved`);
   if (!isActorKey(key))
-    throw invalid(`an actor's key must be ${ACTOR_KEY_HELP}, not the ${typeof key} "${String(key).slice(0, 40)}"`);
+    throw invalidOption(
+      `an actor's key must be ${ACTOR_KEY_HELP}, not the ${typeof key} "${String(key).slice(0, 40)}"`,
+    );
 }
 
 type Headers = NonNullable<OutgoingMessage['headers']>;
@@ -304,7 +305,7 @@ type Headers = NonNullable<OutgoingMessage['headers']>;
 function withRequestId(headers: Headers, id: string | undefined): Headers {
   if (id === undefined) return headers;
   if (typeof id !== 'string' || id === '' || id.length > REQUEST_ID_CHARS_MAX || !id.isWellFormed())
-    throw invalid(
+    throw invalidOption(
       `a request id must be text of 1 to ${REQUEST_ID_CHARS_MAX} characters, not the ${typeof id} "${String(id).slice(0, 40)}"`,
     );
   const others = recordHeaders(headers).filter(({ key }) => key !== REQUEST_ID);
@@ -313,15 +314,15 @@ function withRequestId(headers: Headers, id: string | undefined): Headers {
 
 /** @throws CallboardError INVALID_OPTION */
 export function changeOf({ state, version, ifState, alarm }: ActorUpdate): ActorChange {
-  if (state === undefined && alarm === undefined) throw invalid('a change needs a state, an alarm, or both');
+  if (state === undefined && alarm === undefined) throw invalidOption('a change needs a state, an alarm, or both');
   for (const [name, value] of Object.entries({ state, ifState }))
     if (value !== undefined) validated(() => strictJson(value, name));
   if (version !== undefined && (state === undefined || !Number.isSafeInteger(version) || version < 1))
-    throw invalid(`version must be a positive integer, and needs a state; it is ${version}`);
+    throw invalidOption(`version must be a positive integer, and needs a state; it is ${version}`);
   const change = { op: 'set', state, ifState, ...(version !== undefined && { version }) } as const;
   if (alarm === undefined) return change;
   const { name = '', at } = alarm ?? {};
   if (at !== null && !(Number.isSafeInteger(at) && at > 0 && at <= DATE_MAX))
-    throw invalid(`alarm.at must be a time in Unix ms, or null to clear the alarm; it is ${at}`);
+    throw invalidOption(`alarm.at must be a time in Unix ms, or null to clear the alarm; it is ${at}`);
   return { ...change, alarm: { name, at } };
 }

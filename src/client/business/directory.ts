@@ -4,7 +4,7 @@
  */
 import type { Client } from '../client.ts';
 import type { Reader } from '../consumer/reader.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, onCode, toError } from '../errors.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 
 export interface BusinessLocation {
@@ -31,9 +31,7 @@ export class Directory {
   async append(change: Change): Promise<void> {
     const admin = this.#client.admin();
     const settings = { cleanup: 'delete', retentionMs: -1, retentionBytes: -1 } as const;
-    await admin.createTopic(this.#topic, { partitions: 1, settings }).catch((error) => {
-      if (toError(error).code !== 'TOPIC_EXISTS') throw error;
-    });
+    await admin.createTopic(this.#topic, { partitions: 1, settings }).catch(onCode('TOPIC_EXISTS', null));
     const producer = this.#client.producer({ lingerMs: 0, deliveryTimeoutMs: 30_000 });
     await producer
       .send({ topic: this.#topic, partition: 0, value: JSON.stringify(change) })

@@ -3,7 +3,7 @@
  * survive restarts. A message counts as processed when the next one is requested.
  */
 
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { positive } from '../options.ts';
 import { checkPosition, type Position, type TimedPosition } from '../position.ts';
@@ -119,7 +119,7 @@ export class Broadcast {
     const topic = await this.#topics.resolve(name, { signal: this.#abort.signal });
     const stored = await readOffsets(file);
     if (stored !== null && stored.topic !== name)
-      throw new CallboardError('INVALID_OPTION', `${file} holds the offsets of topic ${stored.topic}, not of ${name}`);
+      throw invalidOption(`${file} holds the offsets of topic ${stored.topic}, not of ${name}`);
     // A different id means that the topic was recreated, so the saved offsets no longer apply.
     const known =
       stored?.topicId === topic.id && (stored.createdAt ?? topic.createdAt) === topic.createdAt ? stored.offsets : null;

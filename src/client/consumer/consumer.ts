@@ -5,7 +5,7 @@
  */
 
 import { retryTopicOf } from '../../model/named-queue.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';
 import {
@@ -303,7 +303,7 @@ export class Consumer<Extra = unknown> {
   #run(handler: BatchHandler, messagesMax: number, options: RunOptions): Promise<void> {
     const timeoutMs = handlerTimeout(options);
     this.join();
-    if (this.#running !== null) throw new CallboardError('INVALID_OPTION', 'the consumer is already running a handler');
+    if (this.#running !== null) throw invalidOption('the consumer is already running a handler');
     const { clock } = this.#fetchConnection.options.world;
     const source = {
       feed: this.#feed,
@@ -367,8 +367,7 @@ export class Consumer<Extra = unknown> {
 
   /** Use `transaction.consumed()` instead. Returns a function to call once the transaction has committed. */
   async stageOffsets(writer: TransactionWriter, messages: readonly Message[]): Promise<() => void> {
-    if (this.#commits.automatic)
-      throw new CallboardError('INVALID_OPTION', 'a consumer that commits in transactions needs autoCommitMs: 0');
+    if (this.#commits.automatic) throw invalidOption('a consumer that commits in transactions needs autoCommitMs: 0');
     const next = new Map<OwnedPartition, number>();
     for (const message of messages) {
       const { topic, partition, offset } = message;
@@ -456,8 +455,7 @@ export class Consumer<Extra = unknown> {
   }
 
   #retries(): GroupRetry {
-    if (this.#retry === null)
-      throw new CallboardError('INVALID_OPTION', 'the consumer was created without the retry option');
+    if (this.#retry === null) throw invalidOption('the consumer was created without the retry option');
     return this.#retry;
   }
 

@@ -5,7 +5,7 @@
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { isRecord, tryParseJson } from '../../model/json.ts';
-import { CallboardError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import { syncFile } from '../sync-file.ts';
 
 export interface StoredOffsets {
@@ -34,10 +34,7 @@ export async function readOffsets(path: string): Promise<StoredOffsets | null> {
   }
   const stored = parse(text);
   if (stored !== null) return stored;
-  throw new CallboardError(
-    'INVALID_OPTION',
-    `${path} is not an offset file; use another path, or delete it to start over`,
-  );
+  throw invalidOption(`${path} is not an offset file; use another path, or delete it to start over`);
 }
 
 export async function writeOffsets(path: string, { offsets, ...topic }: StoredOffsets): Promise<void> {

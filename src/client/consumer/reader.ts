@@ -6,7 +6,7 @@
 import { id, type PartitionIndex } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
@@ -342,10 +342,7 @@ export function feedOptions(options: ReadOptions): InterceptorOptions & {
   if (options.outOfRange !== 'fail') checkPosition(options.outOfRange ?? 'begin', 'outOfRange');
   const { rack = '' } = options;
   if (requiredName('rack', rack).length > CLIENT_ID_CHARS_MAX)
-    throw new CallboardError(
-      'INVALID_OPTION',
-      `rack has ${rack.length} characters; the limit is ${CLIENT_ID_CHARS_MAX}`,
-    );
+    throw invalidOption(`rack has ${rack.length} characters; the limit is ${CLIENT_ID_CHARS_MAX}`);
   return {
     rack: rack || undefined,
     filter: filterExpression(options.filter),

@@ -1,7 +1,7 @@
 /** The `filter` option of readers, consumers and queues. */
 
 import { compileFilter, headerSetFilter } from '../../model/filter/filter.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, invalidOption } from '../errors.ts';
 
 /**
  * An SQL92 condition on the headers and on fields of the value, or sets of accepted values. With several sets, a message must match each.
@@ -32,13 +32,10 @@ function setsExpression(filter: Exclude<MessageFilter, string>): string {
   const { tags, headers, ...unknown } = filter ?? {};
   const sets = Object.entries({ ...headers, ...(tags !== undefined && { TAGS: tags }) });
   if (sets.length === 0 || Object.keys(unknown).length > 0)
-    throw new CallboardError('INVALID_OPTION', 'filter must be a string, or an object with tags or headers');
+    throw invalidOption('filter must be a string, or an object with tags or headers');
   for (const [name, values] of sets)
     if (!Array.isArray(values) || values.length === 0 || values.some((value) => typeof value !== 'string'))
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `the filter values of ${name} must be an array of at least one string`,
-      );
+      throw invalidOption(`the filter values of ${name} must be an array of at least one string`);
   return sets
     .map(([name, values]) => headerSetFilter(name, values))
     .sort()

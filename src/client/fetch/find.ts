@@ -3,7 +3,7 @@
 import { FOUND_PER_REQUEST_MAX, type MessageQuery } from '../../model/filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import type { FindMessagesReply } from '../../requests/lookup.ts';
-import { CallboardError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { notNegative, positive } from '../options.ts';
@@ -30,7 +30,7 @@ export interface FindOptions extends CallOptions {
 
 export function queryOf({ key, messageId, since, until }: Pick<FindOptions, keyof MessageQuery>): MessageQuery {
   if (Number(since) > Number(until))
-    throw new CallboardError('INVALID_OPTION', `since (${Number(since)}) is later than until (${Number(until)})`);
+    throw invalidOption(`since (${Number(since)}) is later than until (${Number(until)})`);
   return {
     ...(key !== undefined && { key }),
     ...(messageId !== undefined && { messageId }),

@@ -4,7 +4,7 @@ import { DEFAULT_JOB_NAME, headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_I
 import { KIB } from '../../model/limits.ts';
 import { headerNumber, PROPERTY } from '../../model/properties.ts';
 import { isIntegerIn, LEASE_MS_MAX, retryDelayMs } from '../../model/queue-settings.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type Duration, duration } from '../options.ts';
@@ -127,10 +127,7 @@ export class Attempt implements RunningJob {
     const json = toJson('progress', value, this.#reporter);
     const bytes = Buffer.byteLength(json);
     if (bytes > PROGRESS_BYTES_MAX)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `progress has ${bytes} bytes of JSON; the limit is ${PROGRESS_BYTES_MAX}`,
-      );
+      throw invalidOption(`progress has ${bytes} bytes of JSON; the limit is ${PROGRESS_BYTES_MAX}`);
     this.#progress = json;
     this.#hasProgressed = true;
     this.#reportLater();
@@ -139,8 +136,7 @@ export class Attempt implements RunningJob {
 
   readonly postpone = (delayMs: Duration): never => {
     const ms = Math.ceil(duration('delayMs', delayMs));
-    if (ms > LEASE_MS_MAX)
-      throw new CallboardError('INVALID_OPTION', `a job can be postponed by at most 7 days, not ${delayMs}`);
+    if (ms > LEASE_MS_MAX) throw invalidOption(`a job can be postponed by at most 7 days, not ${delayMs}`);
     this.#postponedMs = ms;
     throw new CallboardError('ABORTED', `job ${this.id} is postponed`, { hint: 'Let the handler end.' });
   };

@@ -2,7 +2,7 @@
 
 import { JOB } from '../../model/job.ts';
 import { PROPERTY } from '../../model/properties.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { type CallboardError, invalidOption, toError } from '../errors.ts';
 import { graceOf, type WorkerCloseOptions } from '../handlers.ts';
 import { type Interceptor, interceptSend } from '../interceptors.ts';
 import type { OutgoingMessage } from '../message.ts';
@@ -193,8 +193,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   ): Promise<{ -readonly [Index in keyof New]: Job<JobResult<Types[New[Index]['name']]>> }> {
     const { reporter } = this.#host.connection;
     checkOptions(reporter, 'addBulk()', options, DESTRUCTIVE_CALL_OPTIONS);
-    if (!Array.isArray(jobs))
-      throw new CallboardError('INVALID_OPTION', 'addBulk() takes an array such as [{ name, data }]');
+    if (!Array.isArray(jobs)) throw invalidOption('addBulk() takes an array such as [{ name, data }]');
     const prepared = jobs.map((job: NewJob<UntypedJobs>) => {
       checkOptions(reporter, 'a job of addBulk()', job, BULK_MEMBERS);
       return this.#prepare(job?.name, job?.data, job ?? {});
@@ -213,7 +212,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
   ): Promise<Repeating> {
     const { connection, topics } = this.#host;
     checkOptions(connection.reporter, 'schedule()', options, SCHEDULE_OPTIONS);
-    if (!isRepeat(options)) throw new CallboardError('INVALID_OPTION', 'schedule() needs cron or everyMs');
+    if (!isRepeat(options)) throw invalidOption('schedule() needs cron or everyMs');
     const { attempts, backoff, priority, key, runMsMax, stallsMax, skipIfUnfinished, ...timing } = options;
     const own = { attempts, backoff, priority, key, runMsMax, stallsMax };
     const message = jobMessage(this.name, name, data, own, connection.reporter);
@@ -285,10 +284,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
    */
   async on<Event extends JobEventName>(event: Event, listener: (event: JobEvents[Event]) => void): Promise<() => void> {
     if (!isJobEventName(event))
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `the event must be completed, failed, stalled or progress, not ${String(event)}`,
-      );
+      throw invalidOption(`the event must be completed, failed, stalled or progress, not ${String(event)}`);
     const guarded = this.#guarded(`the listener for ${event}`, listener);
     await this.#ready({});
     return this.#events.subscribe(event, guarded);
@@ -296,7 +292,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
 
   /** What a listener throws, or rejects with, goes to `onError`. */
   #guarded(what: string, listener: (event: never) => unknown): (event: never) => void {
-    if (typeof listener !== 'function') throw new CallboardError('INVALID_OPTION', `${what} must be a function`);
+    if (typeof listener !== 'function') throw invalidOption(`${what} must be a function`);
     return (event) => void (async () => listener(event))().catch((error) => this.#errors.failed(toError(error)));
   }
 
@@ -410,10 +406,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     this.#sender.isOrdered = definition === undefined || (definition.settings.ordered ?? 'none') !== 'none';
     const priorityMax = definition === undefined ? priority : (definition.settings.priorityMax ?? 0);
     if (priority > priorityMax)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `priority is ${priority}, but priorityMax of queue ${this.name} is ${priorityMax}`,
-      );
+      throw invalidOption(`priority is ${priority}, but priorityMax of queue ${this.name} is ${priorityMax}`);
   }
 
   #limited<T>(work: Promise<T>, options: CallOptions): Promise<T> {
@@ -447,7 +440,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     const message = jobMessage(this.name, name, data, options, this.#host.connection.reporter);
     const hasOwnId = options.id !== undefined;
     const replace = flagOf('replace', options.replace);
-    if (replace && !hasOwnId) throw new CallboardError('INVALID_OPTION', 'replace needs an id');
+    if (replace && !hasOwnId) throw invalidOption('replace needs an id');
     if (hasOwnId) checkId(options.id);
     const id = options.id ?? this.#host.connection.options.world.random.uuid();
     const delayMs = options.delayMs === undefined ? 0 : duration('delayMs', options.delayMs);
@@ -488,7 +481,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
 
 function flagOf(name: string, value: unknown = false): boolean {
   if (typeof value === 'boolean') return value;
-  throw new CallboardError('INVALID_OPTION', `${name} must be true or false, not a ${typeof value}`);
+  throw invalidOption(`${name} must be true or false, not a ${typeof value}`);
 }
 
 const timeoutOf = ({ timeoutMs }: JobResultOptions): number | undefined =>

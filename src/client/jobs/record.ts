@@ -6,7 +6,7 @@ import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/jo
 import { headerNumber, PROPERTY } from '../../model/properties.ts';
 import type { Backoff } from '../../model/queue.ts';
 import { isIntegerIn, mergeQueueSettings, PRIORITY_MAX } from '../../model/queue-settings.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, invalidOption } from '../errors.ts';
 import type { OutgoingMessage } from '../message.ts';
 import { advice, CALL_NAMES, type OptionRules, rulesOf } from '../option-check.ts';
 import { duration } from '../options.ts';
@@ -53,11 +53,9 @@ export const ADD_OPTIONS = rulesOf<JobOptions & typeof CALL_NAMES>({ ...JOB_OPTI
 /** The longest that a timer can wait. */
 export const RUN_MS_MAX = 2 ** 31 - 1;
 
-const invalid = (text: string): CallboardError => new CallboardError('INVALID_OPTION', text);
-
 function wholeNumber(name: string, value: number, min: number, max: number): string {
   if (isIntegerIn(value, min, max)) return String(value);
-  throw invalid(
+  throw invalidOption(
     `${name} must be a whole number from ${min} to ${max}, not ${typeof value === 'string' ? 'text' : value}`,
   );
 }
@@ -90,7 +88,7 @@ export function toJson(what: string, value: unknown, reporter?: Reporter): strin
   } catch (cause) {
     throw new CallboardError('INVALID_OPTION', `${what} cannot be written as JSON: ${thrownMessage(cause)}`, { cause });
   }
-  throw invalid(`${what} cannot be written as JSON: it is a ${typeof value}`);
+  throw invalidOption(`${what} cannot be written as JSON: it is a ${typeof value}`);
 }
 
 /** The message has no id yet. @throws CallboardError INVALID_OPTION */
@@ -103,8 +101,10 @@ export function jobMessage(
 ): JobMessage {
   const { attempts, backoff, priority, key, runMsMax, stallsMax } = options;
   if (!isJobId(name))
-    throw invalid(`a job's name must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters`);
-  if (key !== undefined && typeof key !== 'string') throw invalid(`key must be a string, not a ${typeof key}`);
+    throw invalidOption(
+      `a job's name must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters`,
+    );
+  if (key !== undefined && typeof key !== 'string') throw invalidOption(`key must be a string, not a ${typeof key}`);
   const headers: Record<string, string> = { [JOB.name]: name };
   if (attempts !== undefined) headers[JOB.attempts] = wholeNumber('attempts', attempts, 1, JOB_ATTEMPTS_MAX);
   if (priority !== undefined) headers[PROPERTY.priority] = wholeNumber('priority', priority, 0, PRIORITY_MAX);
@@ -114,7 +114,7 @@ export function jobMessage(
   if (backoff !== undefined) {
     const valid = validBackoff(backoff);
     if (valid === undefined)
-      throw invalid(
+      throw invalidOption(
         `backoff must be ms, or text such as 5s, 1s..10min or 1s,5s,1min, of at most 7 days, not ${inspect(backoff)}`,
       );
     headers[JOB.backoff] = showBackoff(valid);

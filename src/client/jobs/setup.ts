@@ -8,7 +8,7 @@ import { isIntegerIn } from '../../model/queue-settings.ts';
 import { checkName, ERASE_WITHIN_MS_MIN } from '../../model/topic.ts';
 import { showTime } from '../../model/units.ts';
 import { Admin } from '../admin.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { duration } from '../options.ts';
 import { ensureJobTopic } from '../queue/ensure-topic.ts';
 import { differing, reportChanges, withDefaults } from '../queue/settings-change.ts';
@@ -32,14 +32,13 @@ function keepSettings(
   if (keep === undefined) return {};
   const [countName, ageName] = [`${option}Max`, `${option}Ms`] as const;
   if (settings[countName] !== undefined || settings[ageName] !== undefined)
-    throw new CallboardError('INVALID_OPTION', `give either ${option}, or the settings ${countName} and ${ageName}`);
+    throw invalidOption(`give either ${option}, or the settings ${countName} and ${ageName}`);
   const limits = typeof keep === 'string' ? { ageMs: keep } : typeof keep === 'object' ? keep : { count: keep };
   const { count, ageMs, ...unknown } = limits ?? {};
   // Text from an environment variable, such as '100', could mean either.
   const isAmbiguous = typeof keep === 'string' && /\d\s*$/.test(keep);
   if (isAmbiguous || Object.keys(unknown).length > 0 || !(count === undefined || isIntegerIn(count, 0)))
-    throw new CallboardError(
-      'INVALID_OPTION',
+    throw invalidOption(
       `${option} must be a count such as 100, an age such as '1h', { count, ageMs } or null, not ${inspect(keep)}`,
     );
   return { [countName]: count ?? -1, [ageName]: ageMs === undefined ? -1 : duration(option, ageMs) };
@@ -60,7 +59,7 @@ export class Setup {
     { settings, resultsMs, eraseWithinMs, keepCompleted, keepFailed }: JobsOptions,
   ) {
     const problem = jobQueueNameProblem(name);
-    if (problem !== undefined) throw new CallboardError('INVALID_OPTION', `in job queue ${name}, ${problem}`);
+    if (problem !== undefined) throw invalidOption(`in job queue ${name}, ${problem}`);
     this.#host = host;
     this.#name = name;
     const given = queueSettingsOf(settings);
@@ -71,20 +70,13 @@ export class Setup {
     };
     this.#resultsMs = resultsMs === undefined ? undefined : duration('resultsMs', resultsMs);
     if ((this.#resultsMs ?? RESULTS_MS_MIN) < RESULTS_MS_MIN)
-      throw new CallboardError('INVALID_OPTION', `resultsMs must be at least ${RESULTS_MS_MIN}, not ${resultsMs}`);
+      throw invalidOption(`resultsMs must be at least ${RESULTS_MS_MIN}, not ${resultsMs}`);
     if ((this.#settings.keepCompletedMs ?? -1) > (this.#resultsMs ?? Infinity))
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `resultsMs is ${resultsMs}, which is less than the age of keepCompleted`,
-      );
+      throw invalidOption(`resultsMs is ${resultsMs}, which is less than the age of keepCompleted`);
     this.#eraseWithinMs = eraseWithinMs === undefined ? undefined : duration('eraseWithinMs', eraseWithinMs);
     if ((this.#eraseWithinMs ?? ERASE_WITHIN_MS_MIN) < ERASE_WITHIN_MS_MIN)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `eraseWithinMs must be at least ${ERASE_WITHIN_MS_MIN}, not ${eraseWithinMs}`,
-      );
-    if (this.#settings.jobs === false)
-      throw new CallboardError('INVALID_OPTION', 'the setting jobs cannot be false here');
+      throw invalidOption(`eraseWithinMs must be at least ${ERASE_WITHIN_MS_MIN}, not ${eraseWithinMs}`);
+    if (this.#settings.jobs === false) throw invalidOption('the setting jobs cannot be false here');
   }
 
   /** Resolves with undefined for a user who may only write to the queue's topic. */

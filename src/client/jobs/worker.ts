@@ -1,8 +1,9 @@
 /** Runs the handlers of jobs in a queue worker, aborts the jobs that are cancelled, and tells what becomes of each attempt. */
 
+import { appendTo } from '../../model/collections.ts';
 import { headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/job.ts';
 import { headerNumber } from '../../model/properties.ts';
-import { CallboardError } from '../errors.ts';
+import { type CallboardError, invalidOption } from '../errors.ts';
 import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { WorkerHooks } from '../queue/queue-consumer.ts';
@@ -23,10 +24,7 @@ export function handlerOf(handlers: unknown): { handler: AnyHandler; names: stri
   if (typeof handlers === 'function') return { handler: handlers as AnyHandler, names: undefined };
   const named = new Map(Object.entries(Object(handlers)));
   if (named.size === 0 || [...named.values()].some((handler) => typeof handler !== 'function'))
-    throw new CallboardError(
-      'INVALID_OPTION',
-      'work() takes an object with a function for each name of job, or one function',
-    );
+    throw invalidOption('work() takes an object with a function for each name of job, or one function');
   const handler: AnyHandler = (job) => {
     const own = named.get(job.name) as AnyHandler | undefined;
     if (own === undefined) throw new Error(`the worker has no handler for jobs named ${job.name}`);
@@ -89,8 +87,7 @@ export class JobRunner implements WorkerHooks {
     if (isAnnounced(message)) return;
     const stallsMax = Math.min(JOB_ATTEMPTS_MAX, headerNumber(message.headers, JOB.stalls) ?? stallsMaxOfRun);
     if (this.#begun === null || !isNew(message) || factsOf(message).isLastAttempt) announce([message], stallsMax);
-    else if (this.#begun.has(stallsMax)) this.#begun.get(stallsMax)?.push(message);
-    else this.#begun.set(stallsMax, [message]);
+    else appendTo(this.#begun, stallsMax, message);
     if (this.#begun !== null || !isFollowed || !this.batchesStarts) return;
     this.#begun = new Map();
     this.#main.options.world.clock.soon(() => this.#announceBegun());

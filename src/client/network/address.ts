@@ -1,7 +1,7 @@
 /** Parses and validates server addresses. */
 import { formatHostPort } from '../../model/host-port.ts';
 import { hideUrlSecrets } from '../../model/printable.ts';
-import { CallboardError } from '../errors.ts';
+import { type CallboardError, invalidOption } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 
 const PORT_DEFAULT = 7625;
@@ -45,10 +45,7 @@ export function splitServers(text: string): string[] {
 }
 
 const invalid = (text: string, reason: string): CallboardError =>
-  new CallboardError(
-    'INVALID_OPTION',
-    `${JSON.stringify(hideUrlSecrets(text))} is not a valid server address: ${reason}`,
-  );
+  invalidOption(`${JSON.stringify(hideUrlSecrets(text))} is not a valid server address: ${reason}`);
 
 /** Validates an address up front. Otherwise a bad fallback address would only throw during failover, inside a timer. */
 export function checkServer(server: ServerAddress): ServerAddress {
@@ -56,7 +53,7 @@ export function checkServer(server: ServerAddress): ServerAddress {
   const needed = hasValidPath(server)
     ? 'a host and a port from 1 to 65535'
     : 'the scheme ws or wss, and a path that begins with / and has no space or fragment';
-  throw new CallboardError('INVALID_OPTION', `server ${JSON.stringify(server)} needs ${needed}`);
+  throw invalidOption(`server ${JSON.stringify(server)} needs ${needed}`);
 }
 
 export const websocketUrl = (scheme: string, { host, port, path = '' }: ServerAddress): string =>

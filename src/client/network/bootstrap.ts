@@ -1,6 +1,6 @@
 /** Finds the servers to connect to: from options, the command line or the environment, each directly or by an HTTP endpoint. */
 import { KIB } from '../../model/limits.ts';
-import { aborted, CallboardError, toError } from '../errors.ts';
+import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 import { ignore } from '../wait.ts';
 import { checkServer, parseServer, splitServers } from './address.ts';
@@ -30,7 +30,7 @@ export function configuredServers(
     .flat()
     .map((server) => (server instanceof URL ? server.href : server));
   const [first] = given;
-  if (first === undefined) throw new CallboardError('INVALID_OPTION', 'servers is empty');
+  if (first === undefined) throw invalidOption('servers is empty');
   if (given.length === 1 && typeof first === 'string' && /^https?:\/\//.test(first) && URL.canParse(first))
     return new URL(first);
   return given.flatMap((server) =>
@@ -42,7 +42,7 @@ function flagValue(argv: readonly string[]): string | undefined {
   const at = argv.findIndex((word) => word === '--' || word === FLAG || word.startsWith(`${FLAG}=`));
   if (at < 0 || argv[at] === '--') return undefined;
   const value = argv[at] === FLAG ? argv[at + 1] : argv[at]?.slice(FLAG.length + 1);
-  if (!value || value.startsWith('-')) throw new CallboardError('INVALID_OPTION', `${FLAG} needs host:port or a URL`);
+  if (!value || value.startsWith('-')) throw invalidOption(`${FLAG} needs host:port or a URL`);
   return value;
 }
 
@@ -56,7 +56,7 @@ export function parseServerList(text: string): ServerAddress[] {
     list.every((item) => typeof item === 'string' && /:\d+$|^wss?:\/\//i.test(item))
   )
     return list.map(parseServer);
-  throw new CallboardError('INVALID_OPTION', 'expected a list of host:port, or {"servers": [...]}');
+  throw invalidOption('expected a list of host:port, or {"servers": [...]}');
 }
 
 /** Fetches the list. `onDisconnect` updates `servers` in place, so that a client survives the replacement of every node. */
@@ -66,7 +66,7 @@ export async function followEndpoint(
   signal?: AbortSignal,
 ): Promise<{ servers: ServerAddress[]; onDisconnect?: () => void }> {
   if (url.username !== '' || url.password !== '')
-    throw new CallboardError('INVALID_OPTION', 'the bootstrap URL must not contain a user or password');
+    throw invalidOption('the bootstrap URL must not contain a user or password');
   const servers = await fetchServers(url, timeoutMs, signal);
   let nextMs = 0;
   const refresh = async (): Promise<void> => {

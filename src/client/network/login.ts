@@ -3,7 +3,7 @@ import { pbkdf2, randomUUID } from 'node:crypto';
 import { promisify } from 'node:util';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
 import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, invalidOption } from '../errors.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES, scramHmac, scramKeys, xor } from './scram-keys.ts';
 
 export interface LoginOptions {
@@ -29,11 +29,10 @@ export function loginOf(
   { user, password, token, mechanism }: LoginOptions,
   isConfidential: (host: string) => boolean,
 ): LogIn | undefined {
-  const invalid = (message: string) => new CallboardError('INVALID_OPTION', message);
-  if (!user !== !password) throw invalid('user and password must be given together');
-  if (user && token) throw invalid('give either user and password, or token');
+  if (!user !== !password) throw invalidOption('user and password must be given together');
+  if (user && token) throw invalidOption('give either user and password, or token');
   if (mechanism !== undefined && mechanism !== 'PLAIN' && !SCRAM_MECHANISMS.includes(mechanism))
-    throw invalid(`mechanism must be PLAIN, ${SCRAM_MECHANISMS.join(' or ')}, got ${mechanism}`);
+    throw invalidOption(`mechanism must be PLAIN, ${SCRAM_MECHANISMS.join(' or ')}, got ${mechanism}`);
   if (token)
     return async (_host, send) => {
       const message = `n,,\x01auth=Bearer ${typeof token === 'string' ? token : await token()}\x01\x01`;

@@ -1,16 +1,14 @@
 /** What the transports of Node and of browsers share: the servers' URL scheme, and the framing over WebSocket. */
 import { WEBSOCKET_MESSAGE_BYTES as MESSAGE_BYTES } from '../../model/limits.ts';
-import { CallboardError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 
 export type Scheme = NonNullable<ServerAddress['scheme']>;
 
 export function schemeOf(servers: readonly ServerAddress[], tls: boolean): Scheme {
   const [scheme = 'tcp', other] = new Set(servers.map((server) => server.scheme ?? (tls ? 'tls' : 'tcp')));
-  if (other !== undefined)
-    throw new CallboardError('INVALID_OPTION', `all servers must use one transport, got ${scheme} and ${other}`);
-  if (tls && !isEncrypted(scheme))
-    throw new CallboardError('INVALID_OPTION', `tls cannot be combined with ${scheme}:// servers`);
+  if (other !== undefined) throw invalidOption(`all servers must use one transport, got ${scheme} and ${other}`);
+  if (tls && !isEncrypted(scheme)) throw invalidOption(`tls cannot be combined with ${scheme}:// servers`);
   return scheme;
 }
 

@@ -3,7 +3,7 @@ import type { ConnectorStatus } from '../../model/connectors.ts';
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
 import type { Impact } from '../../model/impact.ts';
 import type { Client } from '../client.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, onCode } from '../errors.ts';
 import { type Run, sum } from './operation.ts';
 import { withUndo } from './undo.ts';
 
@@ -38,11 +38,10 @@ async function rewindsOf(
   run: Run,
 ): Promise<Rewind[]> {
   const admin = client.admin();
-  const group = await admin.describeGroup(status.group, run.limits).catch((error) => {
-    if (error instanceof CallboardError && error.code === 'UNKNOWN_GROUP') return { partitions: [] };
-    throw error;
-  });
-  const read = group.partitions.filter((part) => part.committed >= 0 && !part.topic.startsWith(`${status.group}.`));
+  const group = await admin.describeGroup(status.group, run.limits).catch(onCode('UNKNOWN_GROUP', null));
+  const read = (group?.partitions ?? []).filter(
+    (part) => part.committed >= 0 && !part.topic.startsWith(`${status.group}.`),
+  );
   const topics = [...new Set(read.map((part) => part.topic))];
   if (topic !== undefined && !topics.includes(topic))
     throw new CallboardError(

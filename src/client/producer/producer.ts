@@ -10,7 +10,7 @@ import type { FaultCode } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { Acks } from '../../requests/request.ts';
-import { aborted, CallboardError, toError } from '../errors.ts';
+import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { beginSend, type InterceptorOptions } from '../interceptors.ts';
 import {
@@ -143,8 +143,7 @@ export class Producer {
     const acks = oneOf('acks', options.acks ?? 'all', ['all', 'leader', 'none']);
     const compression = oneOf('compression', options.compression ?? 'none', CODECS);
     const idempotent = options.idempotent ?? acks !== 'none';
-    if (idempotent && acks === 'none')
-      throw new CallboardError('INVALID_OPTION', 'idempotent needs acks other than none');
+    if (idempotent && acks === 'none') throw invalidOption('idempotent needs acks other than none');
     this.#connection = connection;
     this.#topics = topics;
     this.#options = options;
@@ -237,9 +236,7 @@ export class Producer {
    */
   sendBatch(messages: readonly OutgoingMessage[], options: SendOptions = {}): Promise<readonly Sent[]> {
     if (!Array.isArray(messages))
-      return Promise.reject(
-        new CallboardError('INVALID_OPTION', 'sendBatch() takes an array such as [{ topic, value }]'),
-      );
+      return Promise.reject(invalidOption('sendBatch() takes an array such as [{ topic, value }]'));
     const delivery = new GroupDelivery(messages.length);
     const { signal } = options;
     const refusal = this.#checkSendOptions('sendBatch()', options);

@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 import type { PartitionIndex } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
-import { CallboardError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import type { Routes } from '../network/routes.ts';
 import type { World } from '../ports.ts';
 import { PartitionLatencies } from './latencies.ts';
@@ -38,8 +38,7 @@ export class PartitionSelector {
 
   constructor(selector: Exclude<Selector, 'sticky'>, world: World, routes: Routes | undefined) {
     if (!isSelector(selector))
-      throw new CallboardError(
-        'INVALID_OPTION',
+      throw invalidOption(
         `selector must be sticky, round-robin, latency-aware, { nearby: rack } or { weights } with none negative and one above 0, not ${inspect(selector)}`,
       );
     this.#selector = selector;
@@ -55,7 +54,7 @@ export class PartitionSelector {
     const turn = rotation.turn++;
     if (this.#totals.length === 0) return rotation.partitions[turn % rotation.partitions.length] as number;
     const sum = this.#totals[Math.min(this.#totals.length, topic.partitions.length) - 1] as number;
-    if (sum === 0) throw new CallboardError('INVALID_OPTION', `every partition of ${topic.name} has weight 0`);
+    if (sum === 0) throw invalidOption(`every partition of ${topic.name} has weight 0`);
     const point = ((turn * GOLDEN_RATIO) % 1) * sum;
     return this.#totals.findIndex((total) => point < total);
   }

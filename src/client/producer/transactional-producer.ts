@@ -5,7 +5,7 @@
 
 import { id } from '../../model/ids.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, invalidOption } from '../errors.ts';
 import { clusterReplaced } from '../network/cluster-identity.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { checkOptions, SIGNAL_OPTION } from '../option-check.ts';
@@ -51,10 +51,7 @@ export class TransactionalProducer {
   ) {
     const { transactionalId, transactionTimeoutMs = 60_000 } = options;
     if (typeof transactionalId !== 'string' || transactionalId === '')
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `transactionalId must be a non-empty string, not ${JSON.stringify(transactionalId)}`,
-      );
+      throw invalidOption(`transactionalId must be a non-empty string, not ${JSON.stringify(transactionalId)}`);
     this.#connection = connection;
     this.#binding = { id: transactionalId, identity: null };
     this.#timeoutMs = Math.ceil(positive('transactionTimeoutMs', transactionTimeoutMs));

@@ -16,7 +16,7 @@ import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts
 import { protectedQueue } from '../../model/protection.ts';
 import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -470,7 +470,7 @@ const mentions = ({ error, message }: DeadLetter, text: string): boolean =>
 
 function parseId(id: string): Place {
   const match = PLACE.exec(id);
-  if (match === null) throw new CallboardError('INVALID_OPTION', `a dead letter's id is partition:offset, not ${id}`);
+  if (match === null) throw invalidOption(`a dead letter's id is partition:offset, not ${id}`);
   return { partition: Number(match[1]), offset: Number(match[2]) };
 }
 

@@ -3,7 +3,7 @@
 import { JOB_TOPIC_SETTINGS } from '../../model/job-topic.ts';
 import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
 import type { Topic, TopicSettings } from '../../model/topic.ts';
-import { toError } from '../errors.ts';
+import { onCode, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { ResolveOptions, Topics } from '../topics.ts';
@@ -45,9 +45,8 @@ async function findOrCreate(
 ): Promise<Topic> {
   const [existing] = await topics.existing([name], options);
   if (existing !== undefined) return existing;
-  await connection.call({ call: 'createTopic', name, partitions: 1, settings }, options).catch((error) => {
-    if (toError(error).code !== 'TOPIC_EXISTS') throw error;
-  });
+  const request = { call: 'createTopic', name, partitions: 1, settings } as const;
+  await connection.call(request, options).catch(onCode('TOPIC_EXISTS', null));
   return awaitTopic(connection, topics, name, { ...options, create: true });
 }
 

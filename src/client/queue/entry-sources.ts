@@ -10,7 +10,7 @@ import { Records } from '../../model/record.ts';
 import { type DueKey, formatHandle, HELD } from '../../model/schedule.ts';
 import type { Topic } from '../../model/topic.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
-import { CallboardError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import { type Draft, finishedEntry, heldEntry, jobIdOf } from './entries.ts';
 import { resultsSince } from './job-lookup.ts';
 import { countBefore, type MatchCount } from './match-count.ts';
@@ -106,7 +106,7 @@ async function resultSources(view: QueueView, state: 'completed' | 'cancelled', 
 
 export function resultsOf(view: QueueView, state: 'completed' | 'cancelled'): Promise<Topic | undefined> {
   if (view.isJobs) return view.results();
-  throw new CallboardError('INVALID_OPTION', `queue ${view.name} is not a job queue, so it keeps no ${state} messages`);
+  throw invalidOption(`queue ${view.name} is not a job queue, so it keeps no ${state} messages`);
 }
 
 async function finishedSource(

@@ -9,7 +9,7 @@ import { ORIGINAL_DELETED } from '../../model/plugins.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
 import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queue.ts';
 import { mergeQueueSettings, retryDelayMs } from '../../model/queue-settings.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import type { Message } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import type { Duration } from '../options.ts';
@@ -39,7 +39,7 @@ export function checkRetryPolicy(policy: RetryPolicy | true): QueueSettings {
     false,
   );
   if (settings.ok) return settings.value;
-  throw new CallboardError('INVALID_OPTION', `retry: ${settings.fault.message}`);
+  throw invalidOption(`retry: ${settings.fault.message}`);
 }
 
 function givenUp({ topic, partition, offset }: Message, deliveryCount: number, cause: unknown): CallboardError {

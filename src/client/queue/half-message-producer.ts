@@ -5,7 +5,7 @@ import type { PartitionIndex } from '../../model/ids.ts';
 import { checkName } from '../../model/topic.ts';
 import type { CheckBack, HalfMessageId } from '../../requests/half-messages.ts';
 import { crc32c } from '../checksum.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { type InterceptorOptions, interceptSend } from '../interceptors.ts';
 import {
   type Message,
@@ -90,7 +90,7 @@ export class HalfMessageProducer {
     const group = checkName('group', options.group);
     if (!group.ok) throw CallboardError.from(group.fault);
     if (typeof options.check !== 'function')
-      throw new CallboardError('INVALID_OPTION', `check must be a function, not ${typeof options.check}`);
+      throw invalidOption(`check must be a function, not ${typeof options.check}`);
     this.#connection = connection;
     this.#topics = topics;
     this.#options = options;

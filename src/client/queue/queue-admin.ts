@@ -11,7 +11,7 @@ import {
   type QueueTotals,
   type QueueWorker,
 } from '../../model/queue.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, invalidOption } from '../errors.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions, DryRunOptions } from '../network/call.ts';
@@ -79,9 +79,9 @@ export const DECLARE_OPTIONS = rulesOf<DeclareQueueOptions & CallOptions>(
 export function topicNames(topics: DeclareQueueOptions['topics']): readonly string[] {
   const names = typeof topics === 'string' ? [topics] : topics;
   if ([topics as unknown].flat().some((name) => name instanceof RegExp))
-    throw new CallboardError('INVALID_OPTION', 'topics must be names; patterns are not supported');
+    throw invalidOption('topics must be names; patterns are not supported');
   if (Array.isArray(names) && names.length > 0) return names;
-  throw new CallboardError('INVALID_OPTION', 'topics must name at least one topic');
+  throw invalidOption('topics must name at least one topic');
 }
 
 /** Methods that name a queue reject with UNKNOWN_QUEUE if it does not exist, except for `declare`. */
@@ -202,8 +202,7 @@ export class QueueAdmin {
         },
       );
     const parts = all.filter(({ queue }) => 'topic' in queue && queue.topic === id);
-    if (parts.length === 0)
-      throw new CallboardError('INVALID_OPTION', `queue ${name} has no offsets in topic ${topic}`);
+    if (parts.length === 0) throw invalidOption(`queue ${name} has no offsets in topic ${topic}`);
     if (typeof to === 'number') {
       const asked = parts.flatMap(({ queue }) =>
         'topic' in queue ? { topic: id, partition: queue.partition, at: 'end' as const } : [],

@@ -4,7 +4,7 @@ import { JOB_ATTEMPTS_MAX } from '../../model/job.ts';
 import { QUEUE_BATCH_MAX, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
 import { isIntegerIn } from '../../model/queue-settings.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
-import { aborted, CallboardError, toError } from '../errors.ts';
+import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import {
   abortMessage,
@@ -586,16 +586,10 @@ export class QueueConsumer<Extra = unknown> {
 
 export function checkStallsMax(stallsMax: number): void {
   if (!isIntegerIn(stallsMax, 0, JOB_ATTEMPTS_MAX))
-    throw new CallboardError(
-      'INVALID_OPTION',
-      `stallsMax must be a whole number from 0 to ${JOB_ATTEMPTS_MAX}, not ${stallsMax}`,
-    );
+    throw invalidOption(`stallsMax must be a whole number from 0 to ${JOB_ATTEMPTS_MAX}, not ${stallsMax}`);
 }
 
 function batchSize(name: string, value: number): number {
   if (Number.isInteger(positive(name, value)) && value <= QUEUE_BATCH_MAX) return value;
-  throw new CallboardError(
-    'INVALID_OPTION',
-    `${name} must be a whole number from 1 to ${QUEUE_BATCH_MAX}, not ${value}`,
-  );
+  throw invalidOption(`${name} must be a whole number from 1 to ${QUEUE_BATCH_MAX}, not ${value}`);
 }

@@ -6,7 +6,7 @@ import { contentBytes } from '../../model/message.ts';
 import { protectedQueue } from '../../model/protection.ts';
 import { MESSAGE_STATES, type MessageState, type QueueRef, REMOVABLE_STATES } from '../../model/queue.ts';
 import { parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, onCode } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type UndoField, undoing } from '../operations/operation.ts';
@@ -91,25 +91,21 @@ const cursorLabel = (state: MessageState, order: ListOrder): string =>
 function parseCursor(state: MessageState, { cursor, order }: ListMessagesOptions): [ListOrder, number[]] {
   const isFinal = FINAL_STATES.includes(state);
   if (order !== undefined && !isFinal)
-    throw new CallboardError(
-      'INVALID_OPTION',
+    throw invalidOption(
       `order is only for ${FINAL_STATES.join(', ')}; ${state} messages come in the order of their queue`,
     );
   const orders = order !== undefined ? [oneOf('order', order, ORDERS)] : isFinal ? ORDERS : (['oldest'] as const);
   if (cursor === undefined) return [orders[0] as ListOrder, []];
   const own = orders.find((one) => new RegExp(`^${cursorLabel(state, one)}(\\.\\d{1,16}){3,5}$`).test(cursor));
   if (own !== undefined) return [own, cursor.split('.').slice(1).map(Number)];
-  throw new CallboardError(
-    'INVALID_OPTION',
-    `cursor must come from a list of ${state} messages${order ? ' in this order' : ''}`,
-  );
+  throw invalidOption(`cursor must come from a list of ${state} messages${order ? ' in this order' : ''}`);
 }
 
 function nameFilter(view: QueueView, name: string | undefined): (draft: Draft) => boolean {
   if (name === undefined) return () => true;
   requiredName('name', name);
   if (view.isJobs) return ({ message }) => jobNameOf(message) === name;
-  throw new CallboardError('INVALID_OPTION', `queue ${view.name} is not a job queue, so its messages have no name`);
+  throw invalidOption(`queue ${view.name} is not a job queue, so its messages have no name`);
 }
 
 /** On a full disk, finished jobs wait in their coordinator, and this is their number. Otherwise it waits until they are stored. */
@@ -155,10 +151,7 @@ export class QueueMessages {
   ): Promise<{ messages: QueueEntry[]; cursor?: string }> {
     const state = oneOf('state', options.state, MESSAGE_STATES);
     if (!Number.isInteger(limit) || limit < 1 || limit > JOBS_PER_REQUEST_MAX)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        `limit must be a whole number from 1 to ${JOBS_PER_REQUEST_MAX}, not ${limit}`,
-      );
+      throw invalidOption(`limit must be a whole number from 1 to ${JOBS_PER_REQUEST_MAX}, not ${limit}`);
     const [order, start] = parseCursor(state, options);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
     const matches = nameFilter(view, options.name);
@@ -357,10 +350,7 @@ export class QueueMessages {
     if (view.definition.settings.protected && state !== 'completed' && state !== 'cancelled')
       throw CallboardError.from(protectedQueue(queue, `its ${state} messages cannot be cleaned`));
     if (state === 'delayed' && ageMs > 0 && !view.isJobs)
-      throw new CallboardError(
-        'INVALID_OPTION',
-        'olderThanMs cannot be used with the delayed messages of a plain queue',
-      );
+      throw invalidOption('olderThanMs cannot be used with the delayed messages of a plain queue');
     const before = view.now - ageMs;
     // A message in a scheduler has no time but the one at which it is due.
     const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);
@@ -436,17 +426,13 @@ async function countFew({ count, read }: Source): Promise<number> {
 
 export function checkId(id: unknown): void {
   if (!isJobId(id))
-    throw new CallboardError(
-      'INVALID_OPTION',
+    throw invalidOption(
       `id must be a string of 1 to ${JOB_ID_CHARS_MAX} characters without control characters, not ${typeof id === 'string' ? `${JSON.stringify(id.slice(0, 40))}${id.length > 40 ? `… with ${id.length} characters` : ''}` : `a value of type ${typeof id}`}`,
     );
 }
 
 const whileScheduled = (call: Promise<unknown>): Promise<boolean> =>
-  call.then(
-    () => true,
-    (error) => (toError(error).code === 'UNKNOWN_SCHEDULED' ? false : Promise.reject(error)),
-  );
+  call.then(() => true, onCode('UNKNOWN_SCHEDULED', false));
 
 /** An id is a handle of the scheduler, a position in an indexed queue, or the address of a record. */
 async function placeOf(view: QueueView, id: string): Promise<Place | undefined> {

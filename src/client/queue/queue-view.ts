@@ -10,7 +10,7 @@ import type { Topic } from '../../model/topic.ts';
 import type { FindMessagesReply, FindMessagesRequest } from '../../requests/lookup.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, onCode } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type UndoField, undoing } from '../operations/operation.ts';
@@ -85,10 +85,7 @@ export class QueueView {
   /** Undefined if it does not exist. */
   topic(name: string): Promise<Topic | undefined> {
     const resolving =
-      this.#resolved.get(name) ??
-      this.#topics
-        .refresh(name, this.#options)
-        .catch((error) => (toError(error).code === 'UNKNOWN_TOPIC' ? undefined : Promise.reject(error)));
+      this.#resolved.get(name) ?? this.#topics.refresh(name, this.#options).catch(onCode('UNKNOWN_TOPIC', undefined));
     this.#resolved.set(name, resolving);
     return resolving;
   }

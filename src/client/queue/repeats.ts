@@ -5,7 +5,7 @@ import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { CATCH_UP_MS_DEFAULT, type RepeatTiming } from '../../model/repeat.ts';
 import type { RepeatReport } from '../../requests/repeats.ts';
 import { crc32c } from '../checksum.ts';
-import { CallboardError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import { type Message, type OutgoingMessage, refuseDeduplication } from '../message.ts';
 import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -78,10 +78,7 @@ export async function repeat(
   refuseDeduplication(message, 'a repeating message');
   // Retention goes by timestamps, so it would come to delete each tick on arrival.
   if (message.timestamp !== undefined)
-    throw new CallboardError(
-      'INVALID_OPTION',
-      'a repeating message cannot have a timestamp; each tick gets the current time',
-    );
+    throw invalidOption('a repeating message cannot have a timestamp; each tick gets the current time');
   const {
     cron,
     timeZone,
@@ -151,7 +148,7 @@ export class RepeatAdmin {
   async remove(topic: string, name: string, options: DryRunOptions = {}): Promise<void> {
     checkOptions(this.#connection.reporter, 'repeats.remove()', options, LENIENT_DRY_RUN_OPTIONS);
     if (typeof topic !== 'string' || typeof name !== 'string')
-      throw new CallboardError('INVALID_OPTION', 'repeats.remove() takes a topic and a name');
+      throw invalidOption('repeats.remove() takes a topic and a name');
     const { id } = await this.#topics.refresh(topic, options);
     await this.#connection.call({ call: 'removeRepeat', topic: id, name, ...validating(options) }, options);
   }

@@ -5,7 +5,7 @@ import { retryTopicOf } from '../../model/named-queue.ts';
 import { DEAD_LETTER, headerBytes, PROPERTY, REPLY_ERROR } from '../../model/properties.ts';
 import { quoteShort } from '../../model/text.ts';
 import { Reader } from '../consumer/reader.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { wasInterrupted } from '../handlers.ts';
 import { type OutgoingMessage, type Payload, refuseDeduplication } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -66,7 +66,7 @@ function failureOf(reply: ReceivedMessage, message: string): CallboardError {
 
 export function replyTopicsOf({ replyTopics = [] }: RespondOptions): readonly string[] {
   if (Array.isArray(replyTopics) && replyTopics.every((name) => typeof name === 'string')) return replyTopics;
-  throw new CallboardError('INVALID_OPTION', 'replyTopics must be an array of topic names');
+  throw invalidOption('replyTopics must be an array of topic names');
 }
 
 /** A reply is written with the responder's rights, so the requester must not be free to choose its topic. */

@@ -14,7 +14,7 @@ import {
 import type { Topic } from '../../model/topic.ts';
 import type { DeduplicationId, ScheduleReply } from '../../requests/scheduling.ts';
 import { crc32c } from '../checksum.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { type CallboardError, invalidOption, toError } from '../errors.ts';
 import type { Deduplication, OutgoingMessage, TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -80,10 +80,7 @@ function deduplicatedContent(message: OutgoingMessage, reporter: Reporter): Mess
   const header = headerText(content.headers, PROPERTY.messageId);
   const { id = header, windowMs = WINDOW_MS_DEFAULT } = message.deduplication ?? {};
   if (typeof id !== 'string' || id === '')
-    throw new CallboardError(
-      'INVALID_OPTION',
-      `deduplication needs a non-empty string as its id, or a ${PROPERTY.messageId} header`,
-    );
+    throw invalidOption(`deduplication needs a non-empty string as its id, or a ${PROPERTY.messageId} header`);
   return {
     ...content,
     ...(header === undefined && { headers: [...content.headers, textHeader(PROPERTY.messageId, id)] }),
@@ -96,7 +93,7 @@ export function wireTime(due: DueTime): { time: number; relative: boolean } {
   if (delayMs !== undefined && at === undefined) return { time: duration('delayMs', delayMs), relative: true };
   if (at !== undefined && delayMs === undefined)
     return { time: Math.ceil(notNegative('at', at instanceof Date ? at.getTime() : at)), relative: false };
-  throw new CallboardError('INVALID_OPTION', 'give either delayMs or at; schedule() also takes cron or everyMs');
+  throw invalidOption('give either delayMs or at; schedule() also takes cron or everyMs');
 }
 
 export class ScheduleSender {

@@ -12,7 +12,7 @@ import {
 } from '../../model/schedule.ts';
 import { checkName } from '../../model/topic.ts';
 import type { ScheduledCount } from '../../requests/scheduling.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, invalidOption } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { CallOptions, DryRunOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -154,7 +154,6 @@ export class ScheduledAdmin {
 
 function checkHandle(text: string): ScheduleHandle {
   const handle = parseHandle(text);
-  if (handle === null)
-    throw new CallboardError('INVALID_OPTION', `"${text}" is not a handle; expected a value like 1-0-1798018229717-5`);
+  if (handle === null) throw invalidOption(`"${text}" is not a handle; expected a value like 1-0-1798018229717-5`);
   return handle;
 }

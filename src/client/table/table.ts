@@ -1,7 +1,7 @@
 /** A compacted topic as a map in memory. When its copy of the topic becomes invalid, it loads another and swaps them. */
 import { MIB } from '../../model/limits.ts';
 import { isCompacted, type Topic } from '../../model/topic.ts';
-import { CallboardError, toError } from '../errors.ts';
+import { CallboardError, invalidOption, onCode, toError } from '../errors.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import { Backoff } from '../network/backoff.ts';
 import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -74,7 +74,7 @@ export class Table<Value = string, Key = string> {
     onClose: (table: Table<Value, Key>) => void,
   ) {
     if (typeof topic !== 'string' && typeof topic?.decode !== 'function')
-      throw new CallboardError('INVALID_OPTION', "table() takes a topic's name or a typed topic, and then options");
+      throw invalidOption("table() takes a topic's name or a typed topic, and then options");
     this.#topic = typeof topic === 'string' ? (typedTopic(topic, { value: serializers.text() }) as never) : topic;
     this.#bytesMax = positive('memoryBytes', options.memoryBytes ?? 64 * MIB);
     this.#connection = connection;
@@ -90,8 +90,7 @@ export class Table<Value = string, Key = string> {
     try {
       const topic = await table.#topics.refresh(table.#topic.name, { signal });
       if (!isCompacted(topic.settings))
-        throw new CallboardError(
-          'INVALID_OPTION',
+        throw invalidOption(
           `topic ${topic.name} has the setting cleanup: '${topic.settings.cleanup}'; a table needs 'compact' or 'compact,delete'`,
         );
       await abortable(table.#load(topic), signal);
@@ -131,8 +130,7 @@ export class Table<Value = string, Key = string> {
   watch(...given: [TableWatcher<Value, Key>] | [Key, TableWatcher<Value, Key>]): () => void {
     this.#checkOpen();
     const [key, watcher] = given.length === 2 ? [this.#packKey(given[0]), given[1]] : [null, given[0]];
-    if (typeof watcher !== 'function')
-      throw new CallboardError('INVALID_OPTION', 'watch() takes a function, or a key and then a function');
+    if (typeof watcher !== 'function') throw invalidOption('watch() takes a function, or a key and then a function');
     // Two watches with the same function must end separately.
     const own = watcher.bind(undefined);
     const watchers = this.#watchers.get(key) ?? new Set();
@@ -170,7 +168,7 @@ export class Table<Value = string, Key = string> {
   #packKey(key: Key): Packed {
     const encoded = this.#topic.encode({ key, value: null }).key;
     if (typeof encoded === 'string' || encoded instanceof Uint8Array) return pack(Buffer.from(encoded));
-    throw new CallboardError('INVALID_OPTION', `key must be a string or fit the key serializer, not ${typeof key}`);
+    throw invalidOption(`key must be a string or fit the key serializer, not ${typeof key}`);
   }
 
   #decode(packed: Packed): [Key, Value | undefined] {
@@ -219,9 +217,7 @@ export class Table<Value = string, Key = string> {
   }
 
   async #check(): Promise<void> {
-    const topic = await this.#topics
-      .refresh(this.#topic.name)
-      .catch((error) => (toError(error).code === 'UNKNOWN_TOPIC' ? null : Promise.reject(error)));
+    const topic = await this.#topics.refresh(this.#topic.name).catch(onCode('UNKNOWN_TOPIC', null));
     if (topic === null) this.#swap(null);
     else if (this.#copy?.follows(topic)) await this.#copy.catchUp(topic);
     else await this.#load(topic);
