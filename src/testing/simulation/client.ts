@@ -5,6 +5,7 @@
 
 import type { Clock, Network, Socket, TimerHandle } from '../../../runtime/ports.ts';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
+import { FrameAssembler } from '../../client/network/assembler.ts';
 import { RESPONSE_BYTES_MAX } from '../../model/limits.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import { measure, openFrame } from '../../protocols/native/frame.ts';
@@ -38,6 +39,8 @@ const CONNECT_MS_MAX = 3_000;
 const LOST: Outcome = { type: 'lost' };
 const UNSENT: Outcome = { type: 'unsent' };
 
+const measureResponse = (head: Uint8Array) => measure(head, RESPONSE_BYTES_MAX);
+
 export class SimulatedClient {
   readonly #options: ClientOptions;
   readonly #waiting = new Map<number, Waiting>();
@@ -47,12 +50,7 @@ export class SimulatedClient {
   #correlation = 0;
   /** Incremented per connection, so that events from earlier connections are ignored. */
   #connection = 0;
-  #received: Uint8Array = new Uint8Array(0);
-  /** Chunks after `#received`, concatenated only once a frame is complete. */
-  #parts: Uint8Array[] = [];
-  #partBytes = 0;
-  /** Bytes still needed to complete the frame. */
-  #missing = 0;
+  #assembler = new FrameAssembler(measureResponse);
 
   constructor(options: ClientOptions) {
     this.#options = options;
@@ -116,7 +114,7 @@ export class SimulatedClient {
   #sendHello(socket: Socket): void {
     this.#socket = socket;
     this.#state = 'greeting';
-    this.#forget();
+    this.#assembler = new FrameAssembler(measureResponse);
     this.#write(encodeHello(fieldsCodec, 0, { versions: [1], client: this.#options.name, features: [] }));
   }
 
@@ -152,29 +150,10 @@ export class SimulatedClient {
   }
 
   #data(chunk: Uint8Array): void {
-    this.#parts.push(chunk);
-    this.#partBytes += chunk.length;
-    if (this.#partBytes < this.#missing) return;
-    const all = Buffer.concat([this.#received, ...this.#parts]);
-    this.#forget();
-    this.#received = all;
-    while (this.#state !== 'down') {
-      const length = measure(this.#received, RESPONSE_BYTES_MAX);
-      if (!length.ok) this.#options.broken(`${this.#options.name}: ${length.fault.message}`);
-      if (!length.ok || length.value === 0) return;
-      this.#missing = Math.max(0, length.value - this.#received.length);
-      if (this.#missing > 0) return;
-      const bytes = this.#received.slice(0, length.value);
-      this.#received = this.#received.slice(length.value);
-      this.#frame(bytes);
-    }
-  }
-
-  #forget(): void {
-    this.#received = new Uint8Array(0);
-    this.#parts = [];
-    this.#partBytes = 0;
-    this.#missing = 0;
+    // The replies are views of the frames, so these must not share the sender's memory.
+    const frames = this.#assembler.push(Buffer.from(chunk));
+    if (!frames.ok) this.#options.broken(`${this.#options.name}: ${frames.fault.message}`);
+    else for (const frame of frames.value) if (this.#state !== 'down') this.#frame(frame);
   }
 
   #frame(bytes: Uint8Array): void {
