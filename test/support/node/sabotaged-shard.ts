@@ -31,7 +31,7 @@ function execute(order: number): void {
   if (order === ORDERS.throwUncaught) throw new Error('injected uncaught exception');
   if (order === ORDERS.eatMemory) {
     const eaten: number[][] = [];
-    for (;;) eaten.push(Array.from({ length: 100_000 }, (_, index) => index + eaten.length));
+    for (;;) eaten.push(new Array(100_000).fill(eaten.length));
   }
 }
 
