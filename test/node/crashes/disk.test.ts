@@ -3,7 +3,8 @@
  * acknowledged record is lost, and the node recovers when the disk does.
  */
 
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtempSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
@@ -40,33 +41,31 @@ interface Live {
   end(): Promise<void>;
 }
 
-interface Case {
-  readonly live: Live;
-  readonly trouble: DiskFaultInjector;
-  /** Stops the node, starts it on the same folder, and connects to it. */
-  again(): Promise<Live>;
+/** The tests share one data folder, and each goes on with the node that the previous one has restarted. */
+const data = mkdtempSync(join(tmpdir(), 'callboard-disk-'));
+const trouble = new DiskFaultInjector();
+let live: Live;
+test.before(async () => {
+  live = await start();
+  await live.client.admin().createTopic('lone', { partitions: 1 });
+});
+test.afterEach.always(() => {
+  trouble.fail();
+  trouble.allow(null);
+});
+test.after.always(async () => {
+  await live.end();
+  await rm(data, { recursive: true, force: true });
+});
+
+/** Stops the node, starts it on the same folder, and connects to it. */
+async function restart(): Promise<Live> {
+  await live.end();
+  live = await start();
+  return live;
 }
 
-async function withNode(run: (world: Case) => Promise<void>): Promise<void> {
-  const data = await mkdtemp(join(tmpdir(), 'callboard-disk-'));
-  const trouble = new DiskFaultInjector();
-  let live = await start(data);
-  const again = async (): Promise<Live> => {
-    await live.end();
-    live = await start(data);
-    return live;
-  };
-  try {
-    await run({ live, trouble, again });
-  } finally {
-    trouble.fail();
-    trouble.allow(null);
-    await live.end();
-    await rm(data, { recursive: true, force: true });
-  }
-}
-
-async function start(data: string): Promise<Live> {
+async function start(): Promise<Live> {
   const flags = {
     data,
     shards: 2,
@@ -107,8 +106,8 @@ async function rejection({ link }: Live, bytes: number): Promise<string | null> 
 }
 
 /** Fetches from offset 0. Returns the fault code, or null on success. */
-async function readRefusal({ client, link }: Live): Promise<string | null> {
-  const { topic } = await client.admin().describeTopic('flow');
+async function readRefusal({ client, link }: Live, name: string): Promise<string | null> {
+  const { topic } = await client.admin().describeTopic(name);
   const place = { topic: topic.id, partition: id<PartitionIndex>(0), offset: id<Offset>(0), bytesMax: MIB };
   const sizes = { bytesMin: 1, bytesMax: MIB, waitMs: 60_000 };
   const { parts } = await link.call({ call: 'fetch', session: 0, add: [place], drop: [], ...sizes });
@@ -116,75 +115,70 @@ async function readRefusal({ client, link }: Live): Promise<string | null> {
 }
 
 test.serial('a full disk rejects writes with DISK_FULL, serves reads, and recovers when space is freed', async (t) => {
-  await withNode(async ({ live, trouble, again }) => {
-    const { client } = live;
-    await client.admin().createTopic('flow', { partitions: PARTITIONS });
-    await client.admin().createTopic('lone', { partitions: 1 });
-    const { acked, failures, stop } = flow(client, 'flow', PARTITIONS, sizeOf);
-    for (let round = 0; round < ROUNDS; round++) {
-      await untilGrown({ acked, failures }, 200);
-      trouble.allow(64);
-      // A reused journal file takes writes without growing, so use it up with batches that do not bypass it.
-      await until(async () => (await rejection(live, 30_000)) !== null && (await rejection(live, 100)) !== null);
-      for (const bytes of [100, 100_000]) t.is(await rejection(live, bytes), 'DISK_FULL');
-      const reader = client.reader({ topic: 'flow', from: 'begin' });
-      t.true((await reader.poll({ max: 100, waitMs: 60_000 })).length > 0, 'reads continue');
-      await reader.close();
-      trouble.allow(null);
-      await untilGrown({ acked, failures }, 50);
-    }
-    await stop();
-    t.deepEqual(failures, [], 'every message was eventually stored');
-    await checkAll(t, client, 'flow', acked);
-    await checkAll(t, (await again()).client, 'flow', acked);
-  });
+  const topic = 'full';
+  const { client } = live;
+  await client.admin().createTopic(topic, { partitions: PARTITIONS });
+  const { acked, failures, stop } = flow(client, topic, PARTITIONS, sizeOf);
+  for (let round = 0; round < ROUNDS; round++) {
+    await untilGrown({ acked, failures }, 200);
+    trouble.allow(64);
+    // A reused journal file takes writes without growing, so use it up with batches that do not bypass it.
+    await until(async () => (await rejection(live, 30_000)) !== null && (await rejection(live, 100)) !== null);
+    for (const bytes of [100, 100_000]) t.is(await rejection(live, bytes), 'DISK_FULL');
+    const reader = client.reader({ topic, from: 'begin' });
+    t.true((await reader.poll({ max: 100, waitMs: 60_000 })).length > 0, 'reads continue');
+    await reader.close();
+    trouble.allow(null);
+    await untilGrown({ acked, failures }, 50);
+  }
+  await stop();
+  t.deepEqual(failures, [], 'every message was eventually stored');
+  await checkAll(t, client, topic, acked);
+  await checkAll(t, (await restart()).client, topic, acked);
 });
 
 for (const operation of ['write', 'sync'] as const) {
   test.serial(`EIO on ${operation} is reported as STORAGE_FAILED and loses nothing acknowledged`, async (t) => {
-    await withNode(async ({ live, trouble, again }) => {
-      const { client } = live;
-      await client.admin().createTopic('flow', { partitions: PARTITIONS });
-      await client.admin().createTopic('lone', { partitions: 1 });
-      const { acked, failures, stop } = flow(client, 'flow', PARTITIONS, sizeOf);
-      for (let round = 0; round < ROUNDS; round++) {
-        await untilGrown({ acked, failures }, 200);
-        // A request that arrives during the partition's restart waits and then succeeds, so repeat until one fails.
-        await until(async () => {
-          trouble.fail(operation);
-          const over = setTimeout(() => trouble.fail(), 1_000);
-          const code = await rejection(live, 100);
-          clearTimeout(over);
-          trouble.fail();
-          t.true(code === null || code === 'STORAGE_FAILED', `${code}`);
-          return code === 'STORAGE_FAILED';
-        });
-        await untilGrown({ acked, failures }, 50);
-      }
-      await stop();
-      t.deepEqual(failures, [], 'every message was eventually stored');
-      await checkAll(t, client, 'flow', acked);
-      await checkAll(t, (await again()).client, 'flow', acked);
-    });
+    const topic = `failed-${operation}`;
+    const { client } = live;
+    await client.admin().createTopic(topic, { partitions: PARTITIONS });
+    const { acked, failures, stop } = flow(client, topic, PARTITIONS, sizeOf);
+    for (let round = 0; round < ROUNDS; round++) {
+      await untilGrown({ acked, failures }, 200);
+      // A request that arrives during the partition's restart waits and then succeeds, so repeat until one fails.
+      await until(async () => {
+        trouble.fail(operation);
+        const over = setTimeout(() => trouble.fail(), 1_000);
+        const code = await rejection(live, 100);
+        clearTimeout(over);
+        trouble.fail();
+        t.true(code === null || code === 'STORAGE_FAILED', `${code}`);
+        return code === 'STORAGE_FAILED';
+      });
+      await untilGrown({ acked, failures }, 50);
+    }
+    await stop();
+    t.deepEqual(failures, [], 'every message was eventually stored');
+    await checkAll(t, client, topic, acked);
+    await checkAll(t, (await restart()).client, topic, acked);
   });
 }
 
 test.serial('EIO on read is reported as STORAGE_FAILED until the disk recovers', async (t) => {
-  await withNode(async ({ live, trouble, again }) => {
-    const { client } = live;
-    await client.admin().createTopic('flow', { partitions: PARTITIONS });
-    const { acked, failures, stop } = flow(client, 'flow', PARTITIONS, sizeOf);
-    await untilGrown({ acked, failures }, 800);
-    await stop();
-    // Restart to empty the cache, and let the partitions recover before reads start to fail.
-    const fresh = await again();
-    await fresh.client.admin().describeTopic('flow');
-    trouble.fail('read');
-    t.is(await readRefusal(fresh), 'STORAGE_FAILED');
-    t.true(trouble.failed > 0, 'the fetch reached the disk');
-    trouble.fail();
-    await checkAll(t, fresh.client, 'flow', acked);
-  });
+  const topic = 'failed-read';
+  const { client } = live;
+  await client.admin().createTopic(topic, { partitions: PARTITIONS });
+  const { acked, failures, stop } = flow(client, topic, PARTITIONS, sizeOf);
+  await untilGrown({ acked, failures }, 800);
+  await stop();
+  // Restart to empty the cache, and let the partitions recover before reads start to fail.
+  const fresh = await restart();
+  await fresh.client.admin().describeTopic(topic);
+  trouble.fail('read');
+  t.is(await readRefusal(fresh, topic), 'STORAGE_FAILED');
+  t.true(trouble.failed > 0, 'the fetch reached the disk');
+  trouble.fail();
+  await checkAll(t, fresh.client, topic, acked);
 });
 
 test.serial('resident memory stayed below the setting all the time', (t) => resident.judge(t));
