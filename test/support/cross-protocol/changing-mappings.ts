@@ -3,7 +3,7 @@ import { strictEqual } from 'node:assert/strict';
 import amqplib from 'amqplib';
 import type { ExecutionContext } from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
-import { deploy } from '../../slow/clients/deployment.ts';
+import { type Deployment, deploy } from '../../slow/clients/deployment.ts';
 import { sized } from '../long.ts';
 import { Wire } from '../mqtt-wire.ts';
 
@@ -34,15 +34,20 @@ async function useAmqp(port: number, name: string): Promise<void> {
 }
 
 async function changeMappings(client: Client, setting: string, isEnough: () => boolean): Promise<void> {
+  const nameOf = (count: number): string => `passing-${setting}${count}`;
   for (let count = 0; count < CHANGES || !isEnough(); count++) {
-    await client.admin().createTopic(`passing${count}`, { partitions: 4, settings: { [setting]: `passing${count}` } });
-    if (count > 0) await client.admin().deleteTopic(`passing${count - 1}`);
+    await client.admin().createTopic(nameOf(count), { partitions: 4, settings: { [setting]: nameOf(count) } });
+    if (count > 0) await client.admin().deleteTopic(nameOf(count - 1));
   }
 }
 
 export async function check(t: ExecutionContext, protocol: 'mqtt' | 'amqp', nodes: number): Promise<void> {
-  const deployment = await deploy(nodes, { [`${protocol}.port`]: 0 });
+  const deployment = await deploy(nodes);
   t.teardown(() => deployment.stop());
+  await checkOn(t, protocol, deployment);
+}
+
+export async function checkOn(t: ExecutionContext, protocol: 'mqtt' | 'amqp', deployment: Deployment): Promise<void> {
   await using client = await connect({ server: deployment.servers.join() });
   const ports = deployment.ports(`${protocol}.port`);
   const [use, setting] = protocol === 'mqtt' ? [useMqtt, 'mqttPrefix'] : [useAmqp, 'amqpExchange'];
@@ -52,7 +57,7 @@ export async function check(t: ExecutionContext, protocol: 'mqtt' | 'amqp', node
   let [isChanging, uses] = [true, 0];
   const clients = Array.from({ length: CLIENTS }, async () => {
     while (isChanging)
-      await use(ports[uses % nodes] as number, `client${uses++}`).catch((error) => errors.push(error.message));
+      await use(ports[uses % ports.length] as number, `client${uses++}`).catch((error) => errors.push(error.message));
   });
   // The clients must get through while the changes go on, not only after them.
   await changeMappings(client, setting, () => uses >= 2 * CLIENTS).finally(() => {
