@@ -12,6 +12,7 @@ import { cli } from '../../../src/cli/index.ts';
 import { type Client, connect, type Jobs } from '../../../src/client/index.ts';
 import { recordingLogger } from '../../support/client/embedded.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
+import { sized } from '../../support/long.ts';
 import { freePort, TestNode } from '../../support/node.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
@@ -346,7 +347,7 @@ test('a worker sets up a queue again that was deleted after its first use', asyn
 
 test('a job is found and cancelled in a spilled index, also after a kill', async (t) => {
   const jobs = admin.jobs('spilled');
-  const ids = Array.from({ length: 3_000 }, (_, serial) => `job-${serial}`);
+  const ids = Array.from({ length: sized(800, 3_000) }, (_, serial) => `job-${serial}`);
   const pagesLoaded = async (): Promise<number> => {
     const headers = { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}` };
     const metrics = await (await fetch(`http://127.0.0.1:${node.adminPort}/metrics`, { headers })).text();
@@ -356,7 +357,9 @@ test('a job is found and cancelled in a spilled index, also after a kill', async
   await jobs.addBulk(ids.map((id, data) => ({ name: 'x', data, id })));
   await jobs.counts();
   const loadedBefore = await pagesLoaded();
-  const cancelled = ['job-1500', 'job-2998', 'job-700', 'job-1501'];
+  const cancelled = [ids.length / 2, ids.length - 2, ids.length / 4, ids.length / 2 + 1].map(
+    (serial) => `job-${serial}`,
+  );
   for (const id of cancelled) {
     t.like(await jobs.get(id), { state: 'waiting' });
     t.true((await jobs.add('x', 0, { id })).duplicate);
