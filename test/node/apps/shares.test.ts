@@ -409,17 +409,21 @@ const FILLERS: Record<SharedBudgetName, Record<string, Filler> | string> = {
     '': {
       needsEmptyHeap: true,
       refusal: /may have \d+ groups with configs/,
-      async add(app, name) {
+      sizes: [50, 1],
+      async add(app, name, groups) {
         const configs = [{ name: 'consumer.session.timeout.ms', configOperation: 0, value: '50000' }];
-        const resources = [
-          { resourceType: GROUP_RESOURCE, resourceName: onOneCoordinator(name, coordinatorOf), configs },
-        ];
+        const resources = indexes(groups).map((index) => ({
+          resourceType: GROUP_RESOURCE,
+          resourceName: onOneCoordinator(`${name}.${index}`, coordinatorOf),
+          configs,
+        }));
         const response = await (await kafka(app)).request(incrementalAlterConfigs, 1, {
           resources,
           validateOnly: false,
         });
-        const [result] = response?.responses ?? [];
-        if (result?.errorCode !== 0) throw new Error(result?.errorMessage ?? 'closed');
+        if (response?.responses.length !== groups) throw new Error('closed');
+        for (const { errorCode, errorMessage } of response.responses)
+          if (errorCode !== 0) throw new Error(String(errorMessage));
       },
     },
   },
