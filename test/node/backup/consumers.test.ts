@@ -11,17 +11,17 @@ import { connect } from '../../../src/client/index.ts';
 import type { Request } from '../../../src/requests/request.ts';
 import { backup, contentsOf, newestIn, runOf, start, targetOf } from '../../support/backup/support.ts';
 import { restoreFolder } from '../../support/compatibility/fixtures.ts';
+import { freePort } from '../../support/node.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
-import { allProtocols } from '../../support/traffic.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
 const folder = mkdtempSync(join(tmpdir(), 'callboard-restore-'));
 const backups = join(folder, 'backups');
-const listeners = await allProtocols();
+const mqttPort = await freePort();
 const node = await startNode({
-  ...{ 'native.port': 0, 'kafka.port': 0, 'admin.port': 0, ...listeners },
+  ...{ 'native.port': 0, 'kafka.port': 0, 'admin.port': 0, 'mqtt.port': mqttPort },
   data: join(folder, 'data'),
   plugins: fileURLToPath(new URL('../../support/dependents/plugins/accounts.ts', import.meta.url)),
   shards: 2,
@@ -76,7 +76,7 @@ const valuesOf = async (topic: string) => (await contentsOf(client, topic)).map(
 test('groups, queues, schedules and mappings continue where the backup had them', async (t) => {
   await admin.createTopic('orders', { settings: { mqttPrefix: 'store', keepUnconsumed: true } });
   const login = { username: 'admin', password: PASSWORD, clientId: 'meter', clean: false };
-  const url = `mqtt://127.0.0.1:${listeners['mqtt.port']}`;
+  const url = `mqtt://127.0.0.1:${mqttPort}`;
   const offline = await connectAsync(url, login);
   await offline.subscribeAsync('store/#', { qos: 1 });
   await offline.endAsync();
