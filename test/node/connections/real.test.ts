@@ -6,6 +6,8 @@ import { checkShutdown, handshakesOf, QUICK, type Target } from '../../support/c
 import { needs } from '../../support/optional.ts';
 
 let shared: Target;
+/** The concurrent checks that have begun. */
+const checks: Promise<void>[] = [];
 test.before(async () => {
   shared = await realTarget();
 });
@@ -16,13 +18,19 @@ for (const { name } of LISTENERS) {
   for (const [title, check] of Object.entries(QUICK))
     declare.serial(`${name}: ${title}`, (t) => check(t, shared, name));
   for (const [title, check] of Object.entries(handshakesOf(name)))
-    declare(`${name}: ${title}`, (t) => check(t, shared, name));
+    declare(`${name}: ${title}`, (t) => {
+      const checking = check(t, shared, name);
+      checks.push(checking);
+      return checking;
+    });
 }
 
-test.serial('no client of any listener can stall a shutdown', async (t) =>
-  checkShutdown(
+// Concurrent tests begin in the order of their declaration, so this one can wait for the others and then stop their node.
+test('no client of any listener can stall a shutdown', async (t) => {
+  await Promise.allSettled(checks);
+  await checkShutdown(
     t,
-    await realTarget(),
+    shared,
     available.map(({ name }) => name),
-  ),
-);
+  );
+});
