@@ -5,7 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import amqplib from 'amqplib';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import type { AppLimits } from '../../../src/model/app.ts';
 import { id } from '../../../src/model/ids.ts';
@@ -16,7 +16,7 @@ import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { adminOf } from '../../bench/neighbours.ts';
 import { CLIENTS, type Created } from '../../support/apps/clients.ts';
-import { connectorsOf, fill, MESSAGE_BYTES, READS, type Tenant, WRITES } from '../../support/apps/ways.ts';
+import { BACKLOG, connectorsOf, fill, MESSAGE_BYTES, READS, type Tenant, WRITES } from '../../support/apps/ways.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { Wire as KafkaWire } from '../../support/kafka/wire.ts';
 import { sized } from '../../support/long.ts';
@@ -40,23 +40,31 @@ const FULL = /storedBytesMax|policy|Quota exceeded/;
 let cluster: TestCluster;
 let remote: MqttNode;
 let admin: Tenant['admin'];
-const closers: (() => unknown)[] = [];
+/** By user. */
+const closers = new Map<string, (() => unknown)[]>();
+const closings: Promise<unknown>[] = [];
 /** Only this many apps are created at a time, because logins take most of the CPU time. */
 const setUps: Promise<unknown>[] = new Array(6).fill(Promise.resolve());
 
-function closing<T>(resource: T, close: (resource: T) => unknown): T {
-  closers.push(() => close(resource));
+function closing<T>(user: string, resource: T, close: (resource: T) => unknown): T {
+  closers.set(user, [...(closers.get(user) ?? []), () => close(resource)]);
   return resource;
+}
+
+/** Does not wait, because a paused connection cannot be closed in order. */
+function closeAllOf(user: string): void {
+  closings.push(Promise.allSettled((closers.get(user) ?? []).splice(0).map(async (close) => close())));
 }
 
 const portOf = (node: number, protocol: 'kafka' | 'mqtt' | 'amqp' | 'rocketmq'): number =>
   cluster.node(node).settings[`${protocol}.port`] as number;
 const native = async (node: number, user: string, password: string) =>
-  closing(await connect({ server: cluster.node(node).server, user, password, discover: false }), (client) =>
+  closing(user, await connect({ server: cluster.node(node).server, user, password, discover: false }), (client) =>
     client.close({ signal: AbortSignal.abort() }),
   );
 const mqtt = async (node: number, username: string, password: string, options = {}) =>
   closing(
+    username,
     await MqttWire.connect(portOf(node, 'mqtt'), {
       clientId: '',
       username,
@@ -74,13 +82,13 @@ async function tenantOf(app: Created, node: number, fail: Tenant['fail']): Promi
     ...{ name, topic: `${name}.t`, http, admin, remote, fail },
     client: await until(() => native(node, name, password), { retryErrors: true }),
     stock: async (protocol) =>
-      closing(await (CLIENTS[protocol] as (typeof CLIENTS)[string])({ ...app, connections }, name), (one) =>
+      closing(name, await (CLIENTS[protocol] as (typeof CLIENTS)[string])({ ...app, connections }, name), (one) =>
         one.close(),
       ),
     kafka: () =>
       Promise.all(
         cluster.nodes.map(async (_, index) => {
-          const wire = closing(await KafkaWire.connect(portOf(index + 1, 'kafka')), (one) => one.end());
+          const wire = closing(name, await KafkaWire.connect(portOf(index + 1, 'kafka')), (one) => one.end());
           await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
           await wire.request(saslAuthenticate, 2, { authBytes: Buffer.from(`\0${name}\0${password}`) });
           return wire;
@@ -89,18 +97,26 @@ async function tenantOf(app: Created, node: number, fail: Tenant['fail']): Promi
     mqtt: (options) => mqtt(node, name, password, options),
     async amqp() {
       const url = `amqp://${name}:${password}@127.0.0.1:${portOf(node, 'amqp')}/${name}`;
-      const connection = closing(await amqplib.connect(url, { noDelay: true }), (one) => one.close());
+      const connection = closing(name, await amqplib.connect(url, { noDelay: true }), (one) => one.close());
       return (await connection.on('error', fail).createConfirmChannel()).on('error', fail);
     },
     async rocketmq() {
-      const wire = closing(await Remoting.open(portOf(node, 'rocketmq')), ({ socket }) => socket.destroy());
+      const wire = closing(name, await Remoting.open(portOf(node, 'rocketmq')), ({ socket }) => socket.destroy());
       return Object.assign(wire, { login: { user: name, secret: app.signingKey } });
     },
   };
 }
 
 /** Returns the app's connections, which go to each node in turn, and the errors of its work in the background. */
-async function createApp(name: string, limits: Partial<AppLimits>, topics: readonly string[], count: number) {
+async function createApp(
+  t: ExecutionContext,
+  name: string,
+  limits: Partial<AppLimits>,
+  topics: readonly string[],
+  count: number,
+) {
+  // Consumers would otherwise poll until the last test ends.
+  t.teardown(() => closeAllOf(name));
   const errors: string[] = [];
   const create = async (): Promise<Tenant[]> => {
     // A busy controller refuses changes for a while.
@@ -129,6 +145,7 @@ test.before(async () => {
       'auth.enabled': true,
       'admin.password': PASSWORD,
       'topics.partitions': 1,
+      'topics.durability': 'interval',
       'groups.initialRebalanceMs': 0,
       'mqtt.port': 0,
       // Slowed subscribers have more than this waiting, and must lose none of it.
@@ -140,11 +157,14 @@ test.before(async () => {
     }),
   });
   admin = await until(() => native(1, 'admin', PASSWORD), { retryErrors: true });
-  await fill(admin, 'source');
+  await fill(admin, 'source', BACKLOG);
+  // The API loads on first use, which on a busy machine can outlast the timeout for the body of a concurrent request.
+  await until(() => adminOf(cluster, 1)('GET /apps'), { retryErrors: true });
 });
 
 test.after.always(async () => {
-  await Promise.race([Promise.allSettled(closers.map(async (close) => close())), sleep(15_000, 0, { ref: false })]);
+  for (const user of closers.keys()) closeAllOf(user);
+  await Promise.race([Promise.all(closings), sleep(15_000, 0, { ref: false })]);
   await cluster?.stop();
   await remote?.stop();
 });
@@ -157,7 +177,7 @@ for (const [way, { open, start, reserve = 1 }] of Object.entries(WRITES))
     const name = `w-${way}`;
     const limits = { produceRate: RATE, storedBytesMax: TOTAL / reserve };
     const topics = way === 'rocketmq-grpc' ? ['rocketmq'] : ['t'];
-    const { tenants, first, errors } = await createApp(name, limits, topics, open ? Math.max(2, NODES) : 1);
+    const { tenants, first, errors } = await createApp(t, name, limits, topics, open ? Math.max(2, NODES) : 1);
     const stored = async (): Promise<number> => (await adminOf(cluster, 1)(`GET /apps/${name}`)).usage.storedBytes;
     const writers = [];
     for (const tenant of open ? tenants : []) writers.push(await open?.(tenant));
@@ -191,6 +211,8 @@ for (const [way, { open, start, reserve = 1 }] of Object.entries(WRITES))
     t.deepEqual(errors, []);
   });
 
+/** The pause after a refused write. */
+const RETRY_MS = 500;
 const OVERDRAWING =
   'native kafka amqp mqtt rocketmq rocketmq-delayed job http kafka-reconnecting rocketmq-reconnecting mqtt-reconnecting';
 
@@ -198,12 +220,21 @@ for (const way of OVERDRAWING.split(' '))
   test(`a message through ${way} that takes minutes to pay for holds up the next, until the rate is raised`, async (t) => {
     t.timeout(2 * TIMEOUT.timeoutMs);
     const name = `o-${way}`;
-    const { first } = await createApp(name, { produceRate: 50 * NODES }, ['t'], 1);
+    const { first } = await createApp(t, name, { produceRate: 50 * NODES }, ['t'], 1);
     const write = await WRITES[way]?.open?.(first);
     // Each shard learns of the debt from a write of its own.
     const acceptedMax = way.endsWith('reconnecting') || way === 'http' ? NODES * NODES : 1;
     let accepted = 0;
-    const writing = until(async () => (await write?.().then(() => ++accepted)) === acceptedMax + 1, {
+    const writeOnce = async (): Promise<number> => {
+      try {
+        await write?.();
+      } catch (error) {
+        await sleep(RETRY_MS);
+        throw error;
+      }
+      return ++accepted;
+    };
+    const writing = until(async () => (await writeOnce()) === acceptedMax + 1, {
       retryErrors: true,
       timeoutMs: 2 * TIMEOUT.timeoutMs,
     });
@@ -216,7 +247,7 @@ for (const way of OVERDRAWING.split(' '))
 
 test('an overdrawn producer without acks is paused instead of refused', async (t) => {
   t.timeout(2 * TIMEOUT.timeoutMs);
-  const { first } = await createApp('unacked', { produceRate: 50 * NODES }, ['t'], 1);
+  const { first } = await createApp(t, 'unacked', { produceRate: 50 * NODES }, ['t'], 1);
   const { id: topic } = (await admin.call({ call: 'describeTopic', name: first.topic })).topic;
   const end = async () => {
     const [part] = (await admin.call({ call: 'offsets', parts: [{ topic, partition: id(0), at: 'end' }] })).parts;
@@ -236,7 +267,7 @@ test('an overdrawn producer without acks is paused instead of refused', async (t
 
 test('the messages that a paused MQTT client has sent before it left are stored', async (t) => {
   t.timeout(2 * TIMEOUT.timeoutMs);
-  const { first } = await createApp('gone', { produceRate: 50 * NODES }, [], 1);
+  const { first } = await createApp(t, 'gone', { produceRate: 50 * NODES }, [], 1);
   const publisher = await first.mqtt();
   await publisher.publish('gone/large', Buffer.alloc(MESSAGE_BYTES));
   publisher.send(publisher.message('gone/last', 'words', { qos: 0, retain: true }));
@@ -248,7 +279,7 @@ test('the messages that a paused MQTT client has sent before it left are stored'
 for (const [way, { fills, read }] of Object.entries(READS))
   test(`reading through ${way} keeps to the fetch rate`, async (t) => {
     t.timeout(2 * TIMEOUT.timeoutMs);
-    const { first, errors } = await createApp(`r-${way}`, { fetchRate: RATE }, [fills ?? 't'], 1);
+    const { first, errors } = await createApp(t, `r-${way}`, { fetchRate: RATE }, [fills ?? 't'], 1);
     if (fills) await fill(admin, `${first.name}.${fills}`);
     let [bytes, startedAt, rate] = [0, 0, 0];
     read(first, (messages) => {
@@ -267,7 +298,7 @@ for (const [kind, filter] of Object.entries({ session: 'slow-session/#', shared:
   test(`a slowed MQTT subscriber loses no message of QoS 1 beyond the length limit of its ${kind} queue`, async (t) => {
     t.timeout(2 * TIMEOUT.timeoutMs);
     const name = `slow-${kind}`;
-    const { first } = await createApp(name, { fetchRate: 1_000 }, [], 1);
+    const { first } = await createApp(t, name, { fetchRate: 1_000 }, [], 1);
     const [subscriber, publisher] = [await first.mqtt(), await first.mqtt()];
     await subscriber.subscribe(filter);
     // This takes the app minutes to pay for.

@@ -8,6 +8,7 @@ import type { Command } from '../../../src/protocols/rocketmq/frame.ts';
 import type { ApiClient } from '../http.ts';
 import { ShareMember } from '../kafka/share-member.ts';
 import type { Wire as KafkaWire } from '../kafka/wire.ts';
+import { sized } from '../long.ts';
 import { type ConnectOptions, type MqttNode, type Wire as MqttWire, persistent } from '../mqtt-wire.ts';
 import { bodiesOf, type Remoting } from '../rocketmq-wire.ts';
 import { until } from '../until.ts';
@@ -17,8 +18,12 @@ export const MESSAGE_BYTES = 16 * KIB;
 const TEXT = 'x'.repeat(MESSAGE_BYTES);
 const value = Buffer.from(TEXT);
 const HOUR = { delayMs: 3_600_000 };
-/** More than any way moves before it is done. */
-const BACKLOG = 128;
+/** More than any way writes before it is stopped. */
+export const BACKLOG = 128;
+/** A reader is done after 64 messages. */
+const READ_BACKLOG = sized(72, BACKLOG);
+/** Only a reader that its rate has held up gets an empty response, so this pause cannot hide a missing limit. */
+const EMPTY_PAUSE_MS = 100;
 
 /** An app's connections to one node. */
 export interface Tenant {
@@ -62,9 +67,9 @@ export interface ReadWay {
 const times = <T>(count: number, make: (index: number) => T): T[] => Array.from({ length: count }, (_, at) => make(at));
 
 /** Each message has a batch of its own, because a response contains at least one. */
-export async function fill(admin: Client, topic: string): Promise<void> {
+export async function fill(admin: Client, topic: string, count = READ_BACKLOG): Promise<void> {
   const producer = admin.producer({ batchBytes: MESSAGE_BYTES });
-  await Promise.all(times(BACKLOG, () => producer.send({ topic, key: 'key', value })));
+  await Promise.all(times(count, () => producer.send({ topic, key: 'key', value })));
   await producer.close();
 }
 
@@ -291,7 +296,8 @@ const polling =
   (open: (app: Tenant) => Promise<() => Promise<number>>): ReadWay['read'] =>
   async (app, count) => {
     const poll = await open(app);
-    while (count(await poll()));
+    for (let messages = await poll(); count(messages); messages = await poll())
+      if (messages === 0) await sleep(EMPTY_PAUSE_MS);
   };
 
 const stockReader = (protocol: string): ReadWay => ({
@@ -302,7 +308,7 @@ const stockReader = (protocol: string): ReadWay => ({
 async function fillAmqp(app: Tenant): Promise<ConfirmChannel> {
   const channel = await app.amqp();
   await channel.assertQueue('work');
-  for (let left = BACKLOG; left > 0; left--) channel.sendToQueue('work', value);
+  for (let left = READ_BACKLOG; left > 0; left--) channel.sendToQueue('work', value);
   await channel.waitForConfirms();
   return channel;
 }
@@ -312,7 +318,7 @@ const mqttReader =
   async (app, count) => {
     const [subscriber, publisher] = [await app.mqtt(), await app.mqtt()];
     await subscriber.subscribe(filterOf(app.name), { qos });
-    publisher.send(...times(BACKLOG, () => publisher.message(`${app.name}/a`, value)));
+    publisher.send(...times(READ_BACKLOG, () => publisher.message(`${app.name}/a`, value)));
     while (count((await subscriber.take()).length));
   };
 
@@ -331,7 +337,7 @@ export const READS: Readonly<Record<string, ReadWay>> = {
   jobs: {
     async read({ name, client, fail }, count) {
       const jobs = client.jobs(`${name}.jobs`);
-      await Promise.all(times(BACKLOG, () => jobs.add('job', TEXT)));
+      await Promise.all(times(READ_BACKLOG, () => jobs.add('job', TEXT)));
       jobs.work(() => void count(1)).catch(fail);
     },
   },
