@@ -1,3 +1,4 @@
+/** `callboard actor`: lists, shows, asks and changes the keyed actors of a plugin. */
 import type { Command } from 'commander';
 import type { ActorUpdate } from '../../client/actors/actors.ts';
 import { changeOf } from '../../client/actors/actors.ts';

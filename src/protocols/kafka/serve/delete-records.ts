@@ -1,3 +1,6 @@
+/**
+ * DeleteRecords: advances log start offsets. If a partition is repeated, its last entry wins and it gets one response.
+ */
 import type { Fault, Result } from '../../../model/faults.ts';
 import { id, type Offset } from '../../../model/ids.ts';
 import type { Topic } from '../../../model/topic.ts';
