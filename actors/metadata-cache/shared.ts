@@ -9,6 +9,9 @@ import type { MetadataRequest, MetadataResponse, OutOfService } from './contract
 
 type ReadDocuments = Extract<MetadataRequest, { readonly type: 'readDocuments' }>;
 
+/** A node that has crashed may be back within this time, and a reset of its new links would delay its repairs. */
+const RETURN_MS = 2_000;
+
 export class SharedMetadataUpdater {
   readonly #context: Context;
   readonly #metadata: ShardMetadata;
@@ -56,7 +59,7 @@ export class SharedMetadataUpdater {
           const hasRestarted = this.#metadata.cluster.nodes.get(id)?.incarnation !== incarnation;
           if (!this.#live.has(id) && !(stopping && hasRestarted)) this.#context.peers?.abandon(id);
         };
-        this.#context.after(stopping && !impaired ? STOPPING_MS_MAX : 0, abandon);
+        this.#context.after(impaired ? 0 : stopping ? STOPPING_MS_MAX : RETURN_MS, abandon);
       }
     }
   }
