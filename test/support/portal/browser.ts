@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Browser } from 'playwright-core';
 import { findProgram } from '../find-program.ts';
 import { root } from '../source.ts';
 
@@ -10,7 +11,8 @@ export const buildPortal = (): void => void execFileSync(process.execPath, [join
 export async function launchChromium(...args: string[]) {
   const { chromium } = await import('playwright-core');
   return chromium.launch({
-    executablePath: findProgram('chromium') ?? 'chromium',
+    // The shell has the same engine, and saves the cost of the browser's own user interface.
+    executablePath: findProgram('chromium-headless-shell') ?? findProgram('chromium') ?? 'chromium',
     args: [
       '--disable-gpu',
       '--disable-quic',
@@ -23,9 +25,16 @@ export async function launchChromium(...args: string[]) {
   });
 }
 
-/** `problems` collects script errors, policy violations and requests to other servers. */
+/** The open portals of a test file share a browser. */
+let shared: Promise<Browser> | undefined;
+
+/**
+ * Each portal has its own cookies and storage. `problems` collects script errors, policy violations and requests to
+ * other servers.
+ */
 export async function openPortal(url: string) {
-  const browser = await launchChromium();
+  shared ??= launchChromium();
+  const browser = await shared;
   const page = await browser.newPage({ baseURL: url, viewport: { width: 1360, height: 900 } });
   page.setDefaultTimeout(60_000);
   const problems: string[] = [];
@@ -65,5 +74,12 @@ export async function openPortal(url: string) {
       return found;
     })()`);
   }
-  return { page, problems, logIn, visit, accessibilityProblems, close: () => browser.close() };
+
+  async function close(): Promise<void> {
+    await page.context().close();
+    if (browser.contexts().length > 0) return;
+    shared = undefined;
+    await browser.close();
+  }
+  return { page, problems, logIn, visit, accessibilityProblems, close };
 }
