@@ -37,7 +37,17 @@ export interface Finished {
 }
 
 /** These commands use the broker's own code or the environment of their process. */
-const NEED_A_PROCESS = ['chaos', 'cluster', 'completion', 'config', 'connector', 'health', 'log', 'start', '--version'];
+export const NEED_A_PROCESS = [
+  'chaos',
+  'cluster',
+  'completion',
+  'config',
+  'connector',
+  'health',
+  'log',
+  'start',
+  '--version',
+];
 
 /** Runs a CLI command and returns its exit code and output. A client's command runs in this process, which is cheaper. */
 export async function callboard(

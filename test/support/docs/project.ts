@@ -6,7 +6,7 @@ import { delimiter, dirname, join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { manifest } from '../engines.ts';
 import { findProgram } from '../find-program.ts';
-import { BIN, freePort } from '../node.ts';
+import { BIN, freePort, NEED_A_PROCESS } from '../node.ts';
 import { shardsOr } from '../shards.ts';
 import { root } from '../source.ts';
 
@@ -76,6 +76,13 @@ export interface Installation {
   readonly node: string;
 }
 
+export interface ProjectOptions {
+  /** Default: links to the sources, because packing them would take a minute. */
+  readonly installation?: Installation;
+  /** The folder from `bundleClient`, which replaces the sources of the client and of the client's commands. */
+  readonly bundle?: string;
+}
+
 export class Project {
   readonly #folder = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'callboard-page-')));
   readonly #ports: ReadonlyMap<number, number>;
@@ -85,24 +92,25 @@ export class Project {
     this.#ports = ports;
   }
 
-  static async create(pageText: string, installation?: Installation): Promise<Project> {
+  static async create(pageText: string, options: ProjectOptions): Promise<Project> {
     const project = new Project(await mapPorts(pageText));
-    project.#install(installation);
+    project.#install(options);
     return project;
   }
 
-  /** Without an installation, it links the sources, because packing them would take a minute. */
-  #install(installation?: Installation): void {
+  #install({ installation, bundle }: ProjectOptions): void {
     const at = (path: string): string => join(this.#folder, path);
     this.#write('project/package.json', '{ "private": true }\n');
     this.#write('state', '');
     // One level above the project, where imports find the other clients.
     fs.symlinkSync(join(root, 'node_modules'), at('node_modules'));
-    if (installation === undefined) this.#linkSources();
+    if (installation === undefined) this.#linkSources(bundle);
     else fs.symlinkSync(join(installation.folder, 'node_modules'), at('project/node_modules'));
     const bin = installation === undefined ? BIN : at('project/node_modules/.bin/callboard');
     const script = (name: string, text: string): void => this.#write(`bin/${name}`, `#!/usr/bin/env bash\n${text}\n`);
-    script('callboard', `exec node ${quote(bin)} "$@"`);
+    const cli = bundle === undefined ? bin : join(bundle, 'cli.mjs');
+    const choice = `case $1 in ${NEED_A_PROCESS.join('|')}) entry=${quote(bin)};; *) entry=${quote(cli)};; esac`;
+    script('callboard', `${choice}\nexec node "$entry" "$@"`);
     script('npx', 'exec "$@"');
     fs.symlinkSync(installation?.node ?? process.execPath, at('bin/node'));
     for (const program of WRAPPED) {
@@ -111,12 +119,14 @@ export class Project {
     }
   }
 
-  #linkSources(): void {
+  #linkSources(bundle?: string): void {
+    const exports = { ...ENTRIES, ...(bundle && { '.': './bundle/client.mjs' }) };
     const at = (path: string): string => join(this.#folder, 'project/node_modules', path);
     for (const name of ['callboard', 'callboard-client']) {
-      const installed = { name, version: manifest.version, type: 'module', exports: ENTRIES };
+      const installed = { name, version: manifest.version, type: 'module', exports };
       this.#write(`project/node_modules/${name}/package.json`, JSON.stringify(installed));
       for (const path of ['src', 'bin']) fs.symlinkSync(join(root, path), at(`${name}/${path}`));
+      if (bundle) fs.symlinkSync(bundle, at(`${name}/bundle`));
     }
     for (const path of ['docs/examples', 'deploy'])
       fs.cpSync(join(root, path), at(`callboard/${path}`), { recursive: true });

@@ -24,7 +24,7 @@ import { findProgram } from '../find-program.ts';
 import { takeSlots } from '../slots.ts';
 import { until } from '../until.ts';
 import { missingLines, type Page, type Run, type Step } from './page.ts';
-import { type Installation, type Job, Project, quote } from './project.ts';
+import { type Job, Project, type ProjectOptions, quote } from './project.ts';
 
 const OUTPUT_SHOWN = 4_000;
 const STARTS_CLUSTER = /callboard (cluster local|chaos)|startCluster\(|runChaos\(/;
@@ -33,8 +33,7 @@ const NODE = 0;
 /** After this many times the timeout, a block's output no longer extends a wait. */
 const TIMEOUTS_MAX = 3;
 
-export interface RunOptions {
-  readonly installation?: Installation;
+export interface RunOptions extends ProjectOptions {
   /** A wait fails when its block has printed nothing for this long. Default: 90,000. */
   readonly timeoutMs?: number;
   /** Receives a line for each skipped block. */
@@ -168,7 +167,7 @@ class PageRun {
 
 /** @throws Error that names the page and line of the first block that fails, with its output. */
 export async function runPage(page: Page, options: RunOptions = {}): Promise<void> {
-  const project = await Project.create(page.text, options.installation);
+  const project = await Project.create(page.text, options);
   const run = new PageRun(page, project, options);
   const release = await takeSlots(STARTS_CLUSTER.test(page.text) ? 3 : 1);
   try {
