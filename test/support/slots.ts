@@ -12,7 +12,8 @@ import { LONG } from './long.ts';
 import { checkStageHas } from './stage.ts';
 
 const SLOTS_MAX = 64;
-const POLL_MS = 50;
+/** Some test waits for slots during most of a run, and each attempt tries every port. */
+const POLL_MS = 200;
 /** How long a process that holds slots waits for more, before it asks to exceed the limit. */
 const PATIENCE_MS = 2_000;
 
