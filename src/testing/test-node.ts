@@ -14,6 +14,8 @@ const ENTRY = new URL(import.meta.url.replace(/test-node(?=\.\w+$)/, 'node-proce
 const COMPILE_CACHE = `${import.meta.url.endsWith('.ts') ? '' : '../'}../../bin/compile-cache.js`;
 const LOG_CHARS_MAX = 1_000_000;
 const READY_MS_MAX = 90_000;
+/** The pause between polls grows, because they take CPU time from the nodes that they wait for. */
+const POLL_MS = { first: 50, max: 400 };
 
 /** One process of a {@link TestCluster}. */
 export class TestNode {
@@ -94,11 +96,11 @@ export class TestNode {
 
   async #become(state: 'ready' | 'in-sync'): Promise<void> {
     const signal = AbortSignal.timeout(READY_MS_MAX);
-    while (this.#child !== null && !signal.aborted) {
+    for (let pauseMs = POLL_MS.first; this.#child !== null && !signal.aborted; pauseMs *= 1.2) {
       const response = await fetch(`${this.adminUrl}/health/${state}`, { signal }).catch(() => null);
       await response?.body?.cancel();
       if (response?.ok) return;
-      await sleep(50);
+      await sleep(Math.min(pauseMs, POLL_MS.max));
     }
     throw new Error(`node ${this.id} did not become ${state}:\n${this.log.slice(-4_000)}`);
   }
