@@ -12,6 +12,7 @@ import { useClients } from '../../support/compatibility/client-calls.ts';
 import { startNativeLoad } from '../../support/compatibility/native-load.ts';
 import { type SecureCluster, startSecureCluster } from '../../support/cross-protocol/cluster.ts';
 import { Load } from '../../support/cross-protocol/load.ts';
+import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
 import { PASSWORD } from '../../support/secure-node.ts';
 
@@ -19,7 +20,7 @@ const test = needs('posix', 'history');
 
 type Release = 'old' | 'new';
 /** Each message is delivered to 15 clients. */
-const MESSAGES_PER_SECOND = 20;
+const MESSAGES_PER_SECOND = sized(6, 20);
 const CLIENT_TIMEOUT_MS = 10_000;
 
 let secure: SecureCluster;

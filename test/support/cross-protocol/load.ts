@@ -10,6 +10,8 @@ import { PARTITIONS, PROTOCOLS, type Protocol, TOPIC } from './cluster.ts';
 const KEYS = ['a', 'b', 'c', 'd'];
 const PAYLOAD_BYTES = 1_024;
 const STALL_MS_MAX = 60_000;
+/** How often a pausing sender checks whether the test waits for it. */
+const NAP_MS = 1_000;
 /** The idempotent producer and QoS 2. The retries of the other clients may store a message twice. */
 const EXACTLY_ONCE: readonly Protocol[] = ['native', 'mqtt'];
 
@@ -81,6 +83,8 @@ export class Load {
   /** The messages of excused clients whose retries are not deduplicated. */
   readonly #doubtful = new Set<string>();
   #isRunning = true;
+  /** When `progress` last asked each sender for a new message. */
+  #askedAt = 0;
 
   constructor(
     nodes: readonly TestNode[],
@@ -119,11 +123,15 @@ export class Load {
 
   /** Waits until every sender has a new message acknowledged and every client has caught up. Returns the failures. */
   async progress(): Promise<string[]> {
-    const since = performance.now();
+    this.#askedAt = performance.now();
     const stalled = await waitForAll(this.peers, 'cannot send', (peer) =>
-      KEYS.every((key) => (peer.lastSentAt.get(key) ?? 0) > since),
+      KEYS.every((key) => this.#hasProgressed(peer, key)),
     );
     return stalled.length > 0 ? stalled : this.#catchUp();
+  }
+
+  #hasProgressed(peer: Peer, key: string): boolean {
+    return (peer.lastSentAt.get(key) ?? 0) > this.#askedAt;
   }
 
   /** Stops sending, and checks the log and the clients against the acknowledgements. Returns the failures. */
@@ -183,10 +191,18 @@ export class Load {
     const inFlight: Promise<void>[] = [];
     for (let sequence = 0; this.#isRunning; sequence++) {
       inFlight.push(sendOne(messageValue(sender, sequence)));
-      await sleep(intervalMs * (0.5 + Math.random()));
+      await this.#pause(peer, key, intervalMs * (0.5 + Math.random()));
       if (inFlight.length === window) await inFlight.shift();
     }
     await Promise.all(inFlight);
+  }
+
+  /** Ends early if `progress` or `finish` waits for the sender, so that a low rate does not prolong the test. */
+  async #pause(peer: Peer, key: string, pauseMs: number): Promise<void> {
+    for (let leftMs = pauseMs; leftMs > 0; leftMs -= NAP_MS) {
+      await sleep(Math.min(leftMs, NAP_MS));
+      if (!this.#isRunning || !this.#hasProgressed(peer, key)) return;
+    }
   }
 
   #receive(peer: Peer, { payload, headers: { id = '' } }: Message): void {
