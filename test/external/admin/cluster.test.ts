@@ -13,6 +13,7 @@ import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { AlertEvent } from '../../../src/services/admin/alerts/evaluator.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { apiClient } from '../../support/http.ts';
+import { sized } from '../../support/long.ts';
 import { runCli, site, trim } from '../../support/mirror/support.ts';
 import { missing, needs } from '../../support/optional.ts';
 import { example } from '../../support/plugins.ts';
@@ -47,7 +48,8 @@ const cluster = await startCluster({
         plugins: example('redact'),
         connectors: JSON.stringify({ copy: { from: { topic: 'in' }, to: { topic: 'out' } } }),
       }),
-    'alerts.intervalMs': 500,
+    // Each evaluation samples all nodes, also during the tests that need no alert.
+    'alerts.intervalMs': sized(2_000, 500),
     'alerts.topic': 'alerts',
     'alerts.webhook': `http://127.0.0.1:${webhookPort}/`,
   }),
