@@ -322,6 +322,8 @@ export class PartitionReplica implements RunningReplica {
         break;
       default:
         this.#isUsed ||= message.type === 'replicate' && message.round > 0;
+        // On a thin link, the first batch can take longer than an unused replica stays.
+        this.#isUsed ||= message.type === 'fence' && message.hasRecords === true;
         this.#machine.receive(message.peer ?? from.node, message, this.#shard.inboxBytes.total < SHARD_INBOX_BYTES_MAX);
     }
   }

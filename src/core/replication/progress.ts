@@ -129,7 +129,8 @@ export class Progress implements Acknowledgement {
   fence(): void {
     if (!this.#isFenceDue || this.position !== null || !this.#network.maySend(this.#node)) return;
     this.#isFenceDue = false;
-    this.#network.send(this.#node, { type: 'fence', epoch: this.#leader.epoch });
+    const { epoch, store } = this.#leader;
+    this.#network.send(this.#node, { type: 'fence', epoch, hasRecords: store.log.logEndOffset > 0 });
   }
 
   /** Sends as much as the window allows. */

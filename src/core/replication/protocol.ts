@@ -88,8 +88,8 @@ export interface Replicated extends Acknowledgement {
 export type ReplicaMessage =
   | Replicate
   | Reset
-  /** → `fenced`. Also finds out where to continue after a message was lost. */
-  | { readonly type: 'fence'; readonly epoch: Epoch }
+  /** → `fenced`. Also finds out where to continue after a message was lost. `hasRecords`: the leader's log is not empty. */
+  | { readonly type: 'fence'; readonly epoch: Epoch; readonly hasRecords?: boolean }
   | { readonly type: 'fenced'; readonly epoch: Epoch; readonly position: LogPosition }
   /** From a recovering leader → the `replicate` or `reset` that continues its log. */
   | { readonly type: 'fetch'; readonly epoch: Epoch; readonly position: LogPosition }
