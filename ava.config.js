@@ -8,15 +8,18 @@ enablePrivateCompileCache();
 
 /** These files take longest. They start early, so that the run does not end with one of them on its own. */
 const LONGEST = [
-  'package/package',
+  'apps/charges',
+  'apps/shares',
+  'cluster/workloads',
+  'connections/real',
+  'cross-protocol/delivery',
   'docs/pages',
+  'heap/mixes',
+  'older-release',
+  'operator/operator',
+  'package/package',
   'portal/portal',
   'rolling-upgrade',
-  'apps/charges',
-  'heap/mixes',
-  'connections/real',
-  'client/interruptions',
-  'cluster/workloads',
   'seeds',
 ];
 const isLongest = (path) => LONGEST.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
