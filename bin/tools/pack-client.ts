@@ -40,17 +40,6 @@ const replacing = (replacements: Readonly<Record<string, string>>): Plugin => ({
   },
 });
 
-/** Leaves out undici's support for HTTP/2 and forms, which the client does not use, and the second build of its parser. */
-function smallerUndici(): Plugin {
-  const undici = (path: string): string => join(root, 'node_modules', 'undici', 'lib', path);
-  write('empty.cjs', '');
-  return replacing({
-    [undici('dispatcher/client-h2.js')]: join(folder, 'empty.cjs'),
-    [undici('web/fetch/body.js')]: join(folder, 'empty.cjs'),
-    [undici('llhttp/llhttp_simd-wasm.js')]: undici('llhttp/llhttp-wasm.js'),
-  });
-}
-
 /** A program's bundler may convert the output to CommonJS, which has no `import.meta`. */
 const eitherModuleSystem: Plugin = {
   name: 'either-module-system',
@@ -101,7 +90,7 @@ try {
   const forNode: BuildOptions = {
     platform: 'node',
     external: [...OPTIONAL_PACKAGES, 'bufferutil', 'utf-8-validate'],
-    plugins: [replacing({ ...checksum, [CODECS]: client('portable/compression.ts') }), smallerUndici()],
+    plugins: [replacing({ ...checksum, [CODECS]: client('portable/compression.ts') })],
     transform: { target: 'node20' },
     experimental: { attachDebugInfo: 'none' },
   };

@@ -1,9 +1,10 @@
 /** Calls a node's admin HTTP API with the command's credentials. */
 
+import { text } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import { openClient } from '../client/client.ts';
 import { CallboardError } from '../client/errors.ts';
-import { HttpClient } from '../client/http/http-client.ts';
+import { HttpClient, Stalled } from '../client/http/http-client.ts';
 import { systemClock } from '../client/system.ts';
 import { pause } from '../client/wait.ts';
 import { isConfidential } from '../model/access.ts';
@@ -158,14 +159,16 @@ export async function callAdmin<T>(
     signal: context.signal,
   };
   const http = adminClient(self, context);
-  const response = await http.send(`${url}/api/v1${path}?${query}`, request).catch((error: NodeJS.ErrnoException) => {
+  const response = await http.send(`${url}/api/v1${path}?${query}`, request).catch((error: Error) => {
     const [message, hint] =
-      error.code === 'UND_ERR_HEADERS_TIMEOUT'
+      error instanceof Stalled && error.isConnected
         ? [`${base} did not answer in time`, 'Check "callboard cluster status", or raise --timeout.']
         : [`no admin API answers at ${base} (${error.message})`, 'Give its URL with --admin.'];
     throw new CommandError(EXIT.unreachable, message, hint);
   });
-  const body = (await response.body.json().catch(() => null)) as { error?: ApiFailure } | null;
+  const body = (await text(response)
+    .then(JSON.parse)
+    .catch(() => null)) as { error?: ApiFailure } | null;
   http.close();
   if (response.statusCode === 204 || (response.statusCode === 200 && body !== null)) return body as T;
   throw new AdminRefusal(

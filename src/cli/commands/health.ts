@@ -1,4 +1,5 @@
 /** `callboard health`: asks a node's health endpoint, for container probes and rolling restarts. It needs no login. */
+import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import { CallboardError } from '../../client/errors.ts';
@@ -97,7 +98,7 @@ const localClient = (): HttpClient => new HttpClient({ isDirect: true, tls: { re
 
 export async function askHealth(url: string, signal: AbortSignal, http = localClient()): Promise<Outcome> {
   const response = await http.send(url, { signal, headers: { connection: 'close' } });
-  const body = (await response.body.json().catch(() => null)) as Partial<Outcome> | null;
+  const body = (await json(response).catch(() => null)) as Partial<Outcome> | null;
   if (typeof body?.status !== 'string') throw new Error(`unexpected response ${response.statusCode}`);
   return { exitCode: response.statusCode === 200 ? EXIT.ok : EXIT.failed, status: body.status, reason: body.reason };
 }

@@ -1,11 +1,8 @@
-/** Chooses the forward proxy for a URL from the usual variables, and opens connections, directly or through it. */
-import { lookup } from 'node:dns';
+/** Chooses the forward proxy for a URL from the usual variables, and opens tunnels through it. */
 import { request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
-import { isIP, type LookupFunction, connect as plainConnect, type Socket } from 'node:net';
+import { BlockList, isIP, type Socket } from 'node:net';
 import { unescape as decodeLeniently } from 'node:querystring';
-import { type ConnectionOptions, connect as secureConnect } from 'node:tls';
-import { inRange, parseAddress, parseRange } from '../../model/address-range.ts';
 import { formatHostPort } from '../../model/host-port.ts';
 import { withAuthorities } from './authorities.ts';
 
@@ -14,14 +11,24 @@ const LOOPBACK = ['localhost', '127.0.0.0/8', '::1', '0.0.0.0', '::'];
 const LINK_LOCAL = ['169.254.0.0/16', 'fe80::/10', 'fd00:ec2::/32', 'metadata.google.internal'];
 
 export const isSecure = ({ protocol }: URL): boolean => protocol === 'https:' || protocol === 'wss:';
-const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
-const portOf = (url: URL): number => Number(url.port || (isSecure(url) ? 443 : 80));
+export const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
+export const portOf = (url: URL): number => Number(url.port || (isSecure(url) ? 443 : 80));
 
 /** The login in a URL as the value of an Authorization header. */
 export const basicLoginOf = ({ username, password }: URL): string | undefined =>
   username || password
     ? `Basic ${Buffer.from(decodeLeniently(`${username}:${password}`)).toString('base64')}`
     : undefined;
+
+function isInSubnet(address: string, subnet: string): boolean {
+  const [, network = '', bits] = /^([^/]+)(?:\/(\d+))?$/.exec(subnet) ?? [];
+  const bitsMax = isIP(network) === 4 ? 32 : 128;
+  if (isIP(network) === 0 || Number(bits) > bitsMax) return false;
+  const familyOf = (one: string) => (isIP(one) === 4 ? 'ipv4' : 'ipv6');
+  const list = new BlockList();
+  list.addSubnet(network, Number(bits ?? bitsMax), familyOf(network));
+  return list.check(address, familyOf(address));
+}
 
 /** An entry is `*`, a domain with its subdomains, an address or a subnet, and may end with a port. Names are not resolved. */
 function matches(url: URL, entries: readonly string[]): boolean {
@@ -30,8 +37,7 @@ function matches(url: URL, entries: readonly string[]): boolean {
     const [, name = entry, port] = /^\[(.+)\](?::(\d+))?$/.exec(entry) ?? /^([^:]+):(\d+)$/.exec(entry) ?? [];
     if (port !== undefined && Number(port) !== portOf(url)) return false;
     if (name === '*') return true;
-    if (isIP(host)) return inRange(parseRange(name), parseAddress(host));
-    return `.${host}`.endsWith(`.${name.replace(/^\*?\.|\.$/g, '')}`);
+    return isIP(host) ? isInSubnet(host, name) : `.${host}`.endsWith(`.${name.replace(/^\*?\.|\.$/g, '')}`);
   });
 }
 
@@ -57,27 +63,23 @@ export function proxyFor(url: URL, environment: NodeJS.ProcessEnv = process.env)
   return proxy;
 }
 
-export function proxyLoginOf(proxy: URL | null): Record<string, string> {
-  const login = proxy && basicLoginOf(proxy);
-  return login ? { 'proxy-authorization': login } : {};
-}
-
-/** Names under `localhost` are loopback (RFC 6761, 6.3), which not every resolver knows. */
-const lookUp: LookupFunction = (host, options, done) =>
-  lookup(host.endsWith('.localhost') ? 'localhost' : host, options, done);
-
-function addressOf(url: URL) {
-  const host = hostOf(url);
-  return { host, port: portOf(url), servername: isIP(host) ? '' : host, lookup: lookUp };
+/** The options of a request to the proxy itself. Its certificate must have its own name, not that in the Host header. */
+export function optionsForProxy(proxy: URL, headers: object) {
+  const [host, login] = [hostOf(proxy), basicLoginOf(proxy)];
+  return {
+    host,
+    port: portOf(proxy),
+    headers: { ...headers, ...(login && { 'proxy-authorization': login }) },
+    ...(isSecure(proxy) && { ...withAuthorities(), servername: isIP(host) ? '' : host }),
+  };
 }
 
 /** A refusal is an error, so that no caller takes the proxy's status for the server's. */
 export function openTunnel(proxy: URL, url: URL, signal: AbortSignal): Promise<Socket> {
   const path = formatHostPort(hostOf(url), portOf(url));
   return new Promise((resolve, reject) => {
-    const headers = { host: path, ...proxyLoginOf(proxy) };
-    const options = { ...addressOf(proxy), method: 'CONNECT', path, headers, agent: false, signal };
-    (isSecure(proxy) ? secureRequest({ ...options, ...withAuthorities() }) : plainRequest(options))
+    const options = { ...optionsForProxy(proxy, { host: path }), method: 'CONNECT', path, agent: false, signal };
+    (isSecure(proxy) ? secureRequest : plainRequest)(options)
       .on('connect', ({ statusCode = 0 }, socket) => {
         if (statusCode >= 200 && statusCode < 300) return resolve(socket.setNoDelay());
         socket.destroy();
@@ -88,10 +90,4 @@ export function openTunnel(proxy: URL, url: URL, signal: AbortSignal): Promise<S
       )
       .end();
   });
-}
-
-/** Starts to connect to the URL's server. Without `tls`, the connection is plain. */
-export function openSocket(url: URL, tls: ConnectionOptions | null, tunnel?: Socket): Socket {
-  const { servername, ...address } = addressOf(url);
-  return tls ? secureConnect({ servername, ...tls, ...address, socket: tunnel }) : (tunnel ?? plainConnect(address));
 }

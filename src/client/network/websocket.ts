@@ -1,9 +1,10 @@
 /** The transport of ws:// and wss:// servers. */
+import { isIP, connect as plainConnect } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { ConnectionOptions } from 'node:tls';
+import { type ConnectionOptions, connect as secureConnect } from 'node:tls';
 import { createWebSocketStream, WebSocket } from 'ws';
 import { withAuthorities } from '../http/authorities.ts';
-import { isSecure, openSocket, openTunnel, proxyFor } from '../http/proxy.ts';
+import { hostOf, isSecure, openTunnel, portOf, proxyFor } from '../http/proxy.ts';
 import type { TlsOptions, Transport } from '../ports.ts';
 import { websocketUrl } from './address.ts';
 import { SUBPROTOCOL, toMessages } from './schemes.ts';
@@ -11,9 +12,11 @@ import { attachStream } from './tcp.ts';
 
 /** The handshake is an HTTP request, so it follows the proxy and CA variables. */
 async function connect(url: URL, tls: TlsOptions, signal: AbortSignal): Promise<Duplex> {
-  const proxy = proxyFor(url);
-  const trust = isSecure(url) ? withAuthorities(tls as ConnectionOptions) : null;
-  return openSocket(url, trust, proxy === null ? undefined : await openTunnel(proxy, url, signal));
+  const [host, port, proxy] = [hostOf(url), portOf(url), proxyFor(url)];
+  const trust = isSecure(url) && withAuthorities(tls as ConnectionOptions);
+  const socket = proxy === null ? undefined : await openTunnel(proxy, url, signal);
+  if (!trust) return socket ?? plainConnect({ host, port });
+  return secureConnect({ ...(!isIP(host) && { servername: host }), ...trust, host, port, socket });
 }
 
 export const websocketTransport = (scheme: 'ws' | 'wss', tls: TlsOptions): Transport => ({

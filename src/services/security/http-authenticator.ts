@@ -37,11 +37,17 @@ function poster(url: string, token: string): (body: string) => Promise<[status: 
   const headers = { 'content-type': 'application/json', ...(token !== '' && { authorization: `Bearer ${token}` }) };
   return async (body) => {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    const request = { method: 'POST', headers, body, signal, bytesMax: ANSWER_BYTES_MAX, isRepeatable: true };
-    const response = await http.send(url, request).catch((error) => {
-      throw signal.aborted ? new Error(`no answer within ${TIMEOUT_MS} ms`) : error;
-    });
-    return [response.statusCode, await response.body.text()];
+    const response = await http
+      .send(url, { method: 'POST', headers, body, signal, isRepeatable: true })
+      .catch((error) => {
+        throw signal.aborted ? new Error(`no answer within ${TIMEOUT_MS} ms`) : error;
+      });
+    let answer = '';
+    for await (const chunk of response.setEncoding('utf8')) {
+      answer += chunk;
+      if (answer.length > ANSWER_BYTES_MAX) throw new Error(`the answer exceeds ${ANSWER_BYTES_MAX} bytes`);
+    }
+    return [response.statusCode ?? 0, answer];
   };
 }
 

@@ -64,7 +64,7 @@ test('a request that fails is repeated with its key and body, whatever has arriv
     [/HTTP 401/, (response) => response.writeHead(401).end()],
     [/redirects/, (response) => response.writeHead(307, { location: '/elsewhere' }).end()],
     [/no response within/, () => undefined],
-    [/other side closed|ECONNRESET/, (response) => response.destroy()],
+    [/hang up|ECONNRESET/, (response) => response.destroy()],
   ];
   for (const [round, [reason, fail]] of failures.entries()) {
     receiver.respond = (response, request) =>

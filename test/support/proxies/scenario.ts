@@ -4,6 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
 import { issue } from '../../../runtime/net/certificates.ts';
@@ -25,7 +26,7 @@ async function callApi({ ca }: Site, method: string, path: string, body?: object
   const headers = { ...FORGED, ...basic(LOGIN.user, LOGIN.password) };
   const request = { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(60_000) };
   const response = await new HttpClient({ tls: { ca } }).send(`https://${NAME}/api/v1${path}`, request);
-  return { status: response.statusCode, body: JSON.parse(await response.body.text()) };
+  return { status: response.statusCode, body: JSON.parse(await text(response)) };
 }
 
 async function checkAddresses(site: Site): Promise<void> {

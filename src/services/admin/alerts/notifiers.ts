@@ -26,7 +26,7 @@ async function post(url: string, body: string, signal: AbortSignal): Promise<voi
     idleMs: SEND_MS_MAX,
     signal,
   };
-  const { statusCode } = await http.send(url, request).finally(() => http.close());
+  const { statusCode = 0 } = await http.send(url, request).finally(() => http.close());
   if (statusCode >= 300) throw new Error(`the webhook responded with status ${statusCode}`);
 }
 

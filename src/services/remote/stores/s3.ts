@@ -38,7 +38,8 @@ const handlerOf = (http: HttpClient, idleMs: number) => ({
   async handle({ protocol, hostname, port, path, query = {}, method, headers, body }: SdkRequest) {
     const search = Object.entries(query).map((pair) => pair.map((part) => escapeStrictly(part ?? '')).join('='));
     const url = `${protocol}//${hostname}${port ? `:${port}` : ''}${path}?${search.join('&')}`;
-    return { response: await http.send(url, { method, headers, body, idleMs }) };
+    const response = await http.send(url, { method, headers, body, idleMs });
+    return { response: { statusCode: response.statusCode, headers: response.headers, body: response } };
   },
 });
 

@@ -1,7 +1,8 @@
 /** An object store on HDFS, through the WebHDFS REST API. */
 
 import { readFile } from 'node:fs/promises';
-import { HttpClient, type HttpResponse } from '../../../client/http/http-client.ts';
+import type { IncomingMessage } from 'node:http';
+import { HttpClient } from '../../../client/http/http-client.ts';
 import { decodeText } from '../../../model/text-file.ts';
 import type { HdfsUrl, RemoteSettings } from '../../../settings/remote.ts';
 import { NameNodes } from './name-nodes.ts';
@@ -25,10 +26,11 @@ interface Transfer {
   readonly signal?: AbortSignal;
 }
 
-async function bodyOf({ statusCode: status, statusText, body }: HttpResponse, into?: Buffer): Promise<Buffer> {
-  if (status < 300) return readBody(body, into);
-  const text = String(await readBody(body, Buffer.alloc(ERROR_BYTES_MAX)));
-  const message = `HTTP ${status}: ${/"message"\s*:\s*"([^"]{0,200})/.exec(text)?.[1] ?? statusText}`;
+async function bodyOf(response: IncomingMessage, into?: Buffer): Promise<Buffer> {
+  const { statusCode: status = 0 } = response;
+  if (status < 300) return readBody(response, into);
+  const text = String(await readBody(response, Buffer.alloc(ERROR_BYTES_MAX)));
+  const message = `HTTP ${status}: ${/"message"\s*:\s*"([^"]{0,200})/.exec(text)?.[1] ?? response.statusMessage}`;
   // The 404 of a gateway or of some other web server must not pass for a missing file or an empty folder.
   if (status === 404) throw new StoreError(/FileNotFoundException/.test(text) ? 'missing' : 'rejected', message);
   // A standby name node cannot check a token, and may wrap its refusal in a SecurityException or an InvalidToken.
@@ -46,8 +48,8 @@ async function bodyOf({ statusCode: status, statusText, body }: HttpResponse, in
 }
 
 /** The name node redirects to a data node, with the delegation token in the new address. */
-function redirectOf({ statusCode, headers: { location } }: HttpResponse, from: URL): URL | null {
-  if (statusCode < 300 || statusCode >= 400 || typeof location !== 'string' || !URL.canParse(location, from.href))
+function redirectOf({ statusCode = 0, headers: { location } }: IncomingMessage, from: URL): URL | null {
+  if (statusCode < 300 || statusCode >= 400 || location === undefined || !URL.canParse(location, from.href))
     return null;
   return new URL(location, from);
 }
@@ -120,7 +122,7 @@ class WebHdfsClient {
         if (upload === undefined || data) return body;
         throw new StoreError('rejected', `${host} is not a WebHDFS server: it sent no redirect`);
       }
-      await readBody(response.body, Buffer.alloc(0));
+      await readBody(response, Buffer.alloc(0));
       if (next.protocol !== 'https:' && next.protocol !== address.protocol)
         throw new StoreError(
           'rejected',

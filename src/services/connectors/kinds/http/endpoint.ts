@@ -1,7 +1,7 @@
 /** Sends signed requests to one URL, and decides what a response means. */
 import { createHmac } from 'node:crypto';
-import type { Readable } from 'node:stream';
-import { HttpClient, type HttpResponse } from '../../../../client/http/http-client.ts';
+import type { IncomingMessage } from 'node:http';
+import { HttpClient } from '../../../../client/http/http-client.ts';
 
 const RESPONSE_BYTES_MAX = 4_096;
 /** The status decides, so the body of a response is not awaited for long. */
@@ -43,7 +43,7 @@ export const isOutage = (error: Error & { code?: string; retryAfterMs?: number }
   );
 
 /** Reads the start of the body, and closes the connection if there is much more. */
-function excerptOf(response: Readable): Promise<string> {
+function excerptOf(response: IncomingMessage): Promise<string> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   const timer = setTimeout(() => response.destroy(), RESPONSE_BODY_MS);
@@ -75,12 +75,13 @@ export class Endpoint {
   async send(request: Request): Promise<string | null> {
     const pauseMs = this.#pause.until - performance.now();
     if (pauseMs > 0) throw Object.assign(new Error(this.#pause.reason), { retryAfterMs: Math.ceil(pauseMs) });
-    const { statusCode: status, headers, body } = await this.#exchange(request);
-    const excerpt = await excerptOf(body);
+    const response = await this.#exchange(request);
+    const { statusCode: status = 0, headers } = response;
+    const excerpt = await excerptOf(response);
     if (status >= 200 && status < 300) return null;
     const isRedirect = status >= 300 && status < 400;
     const reason = `HTTP ${status}${isRedirect ? ': redirects are not followed' : excerpt && `: ${excerpt}`}`;
-    const waitMs = Math.min(retryAfterMs([headers['retry-after']].flat()[0], Date.now()), 3_600_000);
+    const waitMs = Math.min(retryAfterMs(headers['retry-after'], Date.now()), 3_600_000);
     if (waitMs === 0 && this.#options.refusedStatuses.includes(status)) return reason;
     if (performance.now() + waitMs > this.#pause.until) this.#pause = { until: performance.now() + waitMs, reason };
     throw Object.assign(new Error(reason), { retryAfterMs: waitMs });
@@ -90,12 +91,12 @@ export class Endpoint {
     this.#http.close();
   }
 
-  #exchange({ id, contentType, body }: Request): Promise<HttpResponse> {
+  #exchange({ id, contentType, body }: Request): Promise<IncomingMessage> {
     const { url, method, secret, timeoutMs } = this.#options;
     const seconds = Math.floor(Date.now() / 1_000);
     const headers = {
       ...{ 'content-type': contentType, ...this.#options.headers },
-      ...{ 'idempotency-key': id, 'webhook-id': id, 'webhook-timestamp': String(seconds) },
+      ...{ 'idempotency-key': id, 'webhook-id': id, 'webhook-timestamp': seconds },
       ...(secret !== undefined && { 'webhook-signature': signatureOf(secret, id, seconds, body) }),
     };
     return this.#http.send(url, { method, headers, body, idleMs: timeoutMs });

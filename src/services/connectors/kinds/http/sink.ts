@@ -19,8 +19,7 @@ import { Endpoint } from './endpoint.ts';
 import { envelopeOf, HttpWriter, type Responses } from './writer.ts';
 
 const BATCH_DEFAULT = 100;
-const OWN_HEADER =
-  /^(content-length|transfer-encoding|connection|keep-alive|upgrade|expect|idempotency-key|webhook-(id|timestamp|signature))$/;
+const OWN_HEADER = /^(content-length|transfer-encoding|connection|idempotency-key|webhook-(id|timestamp|signature))$/;
 
 const url = matching('an http or https URL', (given) => /^https?:\/\//i.test(given) && URL.canParse(given));
 const headers: Parser<Readonly<Record<string, string>>> = {
@@ -64,7 +63,7 @@ export const httpSink = defineSink({
 
   check(options, refuse) {
     for (const name of Object.keys(options.headers))
-      if (OWN_HEADER.test(name)) refuse('headers', `cannot set ${name}, which the connector controls`);
+      if (OWN_HEADER.test(name)) refuse('headers', `cannot set ${name}, which the connector sets itself`);
     const { username, password } = new URL(options.url);
     if ((username || password) && 'authorization' in options.headers)
       refuse('headers', 'cannot set authorization, because it would replace the login in url');
