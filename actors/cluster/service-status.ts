@@ -72,10 +72,13 @@ export class ServiceStatus {
 
   /** A missing controller alone is no outage: the leaders continue while they have their quorums. */
   #trouble({ isRegistered, hasController, disk }: LocalState): Outage | null {
-    const { members, nodes } = this.#metadata.cluster;
+    const { members, nodes, outdatedMembers } = this.#metadata.cluster;
     if (isRegistered && nodes.get(this.#context.node)?.state === 'removed') return 'removed';
     const reached = members.filter(({ id }) => this.#context.peers?.isReachable(id) && !this.isEmpty(id)).length;
-    if (!hasController && 2 * reached <= members.length) return this.#metadata.loaded ? 'no-quorum' : 'joining';
+    if (!hasController && 2 * reached <= members.length) {
+      if (!this.#metadata.loaded) return 'joining';
+      return isRegistered && outdatedMembers.length > 0 ? 'old-release' : 'no-quorum';
+    }
     const { alive, impaired } = this.#newest();
     if (alive || (!isRegistered && hasController && disk === undefined)) return null;
     return impaired ?? disk ?? (this.#hasJoined ? 'cut-off' : 'joining');

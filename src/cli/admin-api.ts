@@ -114,7 +114,7 @@ async function discover(self: Command, context: CommandContext): Promise<string>
       throw new CommandError(
         EXIT.unreachable,
         `the admin API of the node at ${hideUrlSecrets(server)} is off`,
-        "Give the URL of another node's admin port with --admin.",
+        "Switch on that node's setting admin.api, or give the URL of another node's admin port with --admin.",
       );
     const { port, tls } = reported.admin;
     return `${tls ? 'https' : 'http'}://${url.hostname}:${port}`;

@@ -5,7 +5,8 @@ import { citedIn, type ManualSection } from './manual.ts';
 export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>> = {
   // connections
   'docs/guides/troubleshooting.md#a-client-cannot-connect': ['DISCONNECTED'],
-  'docs/guides/upgrading.md#feature-levels': ['UNKNOWN_CALL', 'UNSUPPORTED_VERSION'],
+  'docs/guides/upgrading.md#feature-levels': ['UNKNOWN_CALL'],
+  'docs/guides/upgrading.md#from-an-older-release': ['UNSUPPORTED_VERSION'],
   'docs/reference/native-protocol.md#frames': ['BAD_FRAME'],
   'docs/reference/native-protocol.md#handshake': ['HELLO_REQUIRED'],
   'docs/reference/native-protocol.md#fetch-2': ['TOO_MANY_REQUESTS'],

@@ -21,7 +21,11 @@ export const supports = (cluster: { readonly featureLevel: number }, feature: ke
 export const tooOldToRoll = (nodes: readonly number[]): string =>
   `${nodes.length > 1 ? 'nodes' : 'node'} ${nodes.join(', ')} last ran a release before 0.6.0, and a cluster can be ` +
   'upgraded one node at a time only from 0.6.0. Stop all nodes, install the new release on each, and start them. ' +
+  'If an old node is gone for good, remove it instead, and restart the upgraded nodes. ' +
   'See docs/guides/upgrading.md#from-an-older-release';
+
+export const tooOldToJoin = (node: number): string =>
+  `node ${node} runs a release before 0.6.0, which cannot join this cluster; install the release of the other nodes on it`;
 
 export const FORMATS_DOCUMENTS = 'formats';
 

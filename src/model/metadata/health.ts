@@ -17,6 +17,8 @@ export const OUTAGES = {
   joining: 'it has not joined its cluster',
   removed: 'it has been removed from the cluster',
   'no-quorum': 'it reaches neither a controller nor a majority of the nodes',
+  'old-release':
+    'it reaches no majority of the nodes, one of which last ran a release before 0.6.0; see docs/guides/upgrading.md#from-an-older-release',
 } as const;
 
 export type Impairment = keyof typeof IMPAIRMENTS;

@@ -2,7 +2,7 @@
 import { connect } from '../../../src/client/index.ts';
 import { checkOut, connectOf } from '../../support/check-out.ts';
 import { needs } from '../../support/optional.ts';
-import { startCluster } from '../../support/start.ts';
+import { NOTICES_FAILURES, startCluster } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
 const test = needs('posix', 'history');
@@ -30,12 +30,20 @@ test('old and new nodes refuse each other until all are upgraded, and nothing is
 
   await first.stop();
   first.checkout = undefined;
+  const { settings } = first;
+  first.settings = { ...settings, ...NOTICES_FAILURES };
   await first.start();
   await refused(first);
   await refused(third);
+  const health = async () => (await fetch(`${first.adminUrl}/health/ready`)).text();
+  await until('the health check to name the cause', health, {
+    accept: (text) => text.includes('last ran a release before 0.6.0'),
+    timeoutMs: 60_000,
+  });
   await send(await connectOf(checkout), third.server, 'among the old nodes');
 
   await Promise.all(cluster.nodes.map((node) => node.stop()));
+  first.settings = settings;
   second.checkout = undefined;
   third.log = '';
   await third.start();

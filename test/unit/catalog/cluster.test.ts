@@ -6,7 +6,7 @@ import { finalGroup, place, planRebalance } from '../../../src/core/catalog/clus
 import { Reconciler } from '../../../src/core/catalog/cluster/reconciler.ts';
 import { atOnce } from '../../../src/core/catalog/cluster/steps.ts';
 import { Absences, nodeOfServer, wantedVoters } from '../../../src/core/catalog/cluster/voters.ts';
-import { FEATURE_LEVEL, PREVIOUS_LEVEL, tooOldToRoll } from '../../../src/model/features.ts';
+import { FEATURE_LEVEL, PREVIOUS_LEVEL, tooOldToJoin } from '../../../src/model/features.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
 import {
   ClusterState,
@@ -247,7 +247,7 @@ test('a newer node may join, but not an older one or a stranger with a taken id'
   t.is(state.featureLevel, PREVIOUS_LEVEL);
   t.like(register(2, { featureLevel: PREVIOUS_LEVEL - 1 }), {
     code: 'UNSUPPORTED_VERSION',
-    message: tooOldToRoll([2]),
+    message: tooOldToJoin(2),
   });
   t.regex(register(2, { name: 'stranger', directory: 'other' })?.message ?? '', /belongs to n2/);
 });

@@ -1,7 +1,7 @@
 /** Turns the commands of nodes and operators into changes of the cluster state. */
 import { unreachable } from '../../../model/assert.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
-import { PREVIOUS_LEVEL, tooOldToRoll } from '../../../model/features.ts';
+import { PREVIOUS_LEVEL, tooOldToJoin } from '../../../model/features.ts';
 import { FIRST_USER_PARTITION, type NodeId } from '../../../model/ids.ts';
 import { nodesOf, type PartitionGroup, wentBack, writeQuorum } from '../../../model/metadata/cluster.ts';
 import type { ClusterCommand, RequestedMove } from '../../../model/metadata/cluster-commands.ts';
@@ -71,7 +71,7 @@ function register(draft: Draft, { node, hostCrashed, starts = [] }: Command<'reg
       'INVALID_REQUEST',
       `node id ${node.id} belongs to ${before.name}; start this node with another --node`,
     );
-  if (node.featureLevel < PREVIOUS_LEVEL) return fault('UNSUPPORTED_VERSION', tooOldToRoll([node.id]));
+  if (node.featureLevel < PREVIOUS_LEVEL) return fault('UNSUPPORTED_VERSION', tooOldToJoin(node.id));
   if (!isNewDirectory && before?.shardTokens.join() === node.shardTokens.join()) return null;
   // The entry is the evidence from which the node learns that it must take a new identity. It also rejects the delayed
   // registration of an earlier start.
