@@ -22,9 +22,20 @@ const LONGEST = [
   'rolling-upgrade',
   'seeds',
 ];
-const isLongest = (path) => LONGEST.some((name) => path.replaceAll('\\', '/').endsWith(`/${name}.test.ts`));
-/** A fixed shuffle, which spreads the files of each stage and subject over the run. */
-const placeOf = (path) => crc32(path.slice(import.meta.dirname.length)) * (isLongest(path) ? 0.5 : 1);
+/** The part of the queue that has only simulations. */
+const SIMULATIONS_ONLY = 0.15;
+
+/**
+ * A fixed shuffle, which spreads the files of each stage and subject over the run. Only simulations start in the first
+ * minutes. They have no real deadlines, and CI then gives most of the CPU time to the stage `hosts`.
+ */
+function placeOf(path) {
+  const file = path.slice(import.meta.dirname.length).replaceAll('\\', '/');
+  const place = crc32(file) / 2 ** 32;
+  const isLongest = LONGEST.some((name) => file.endsWith(`/${name}.test.ts`));
+  if (file.startsWith('/test/simulation/')) return isLongest ? 0 : place;
+  return SIMULATIONS_ONLY + (1 - SIMULATIONS_ONLY) * (isLongest ? place / 2 : place);
+}
 
 // Test processes cannot see the command line; see test/support/preload.ts.
 if (process.argv.some((word) => /^(-m|--match)/.test(word))) process.env.AVA_SELECTS_TESTS = '1';

@@ -5,7 +5,7 @@ import test from 'ava';
 import { connectAsync } from 'mqtt';
 import type { QueueMessage } from '../../../src/client/index.ts';
 import { linkedSite } from '../../support/mirror/counting-link.ts';
-import { caughtUp, problemOf, recordsIn } from '../../support/mirror/support.ts';
+import { caughtUp, problemOf, recordsIn, registryOf } from '../../support/mirror/support.ts';
 import { until } from '../../support/until.ts';
 
 const PORTS = { 'mqtt.port': 0, 'amqp.port': 0 };
@@ -196,15 +196,14 @@ test.serial('once a reversal has returned, this side has the offsets and the sta
 });
 
 test.serial('a reversal copies what the first mirror did, and the topics that were created since', async (t) => {
-  const schemasOf = ({ url }: Site) => ({ schemas: { url: `${url}/registry` } });
   await Promise.all([primary.send('same', 'a'), standby.send('same-local', 'a')]);
-  await mirror('same', { groups: ['g*'], bytesPerSecond: 1_000_000, ...schemasOf(primary) });
+  await mirror('same', { groups: ['g*'], bytesPerSecond: 1_000_000, schemas: await registryOf(primary) });
   await standby.mirrors.promote('same', NOW);
   await standby.mirrors.delete('same');
   await standby.send('same-new', 'a');
   const from = standby.from;
   await t.throwsAsync(primary.mirrors.reverse('back', { from }), { message: /add --schemas/ });
-  const status = await primary.mirrors.reverse('back', { from, ...schemasOf(standby) });
+  const status = await primary.mirrors.reverse('back', { from, schemas: await registryOf(standby) });
   t.like(status, { bytesPerSecond: 1_000_000, selection: { topics: ['same*'], groups: ['g*'] } });
   t.deepEqual(
     status.topics.map(({ topic }) => topic),
@@ -266,7 +265,7 @@ test.serial('nothing of a rehearsal survives, even if the primary is lost during
     channel.sendToQueue('tasks', Buffer.from('task'), { persistent: true });
     await channel.waitForConfirms();
   });
-  await mirror('drill', { topics: ['drill*', 'mqtt*', 'amqp*'], schemas: { url: `${primary.url}/registry` } });
+  await mirror('drill', { topics: ['drill*', 'mqtt*', 'amqp*'], schemas: await registryOf(primary) });
 
   async function useEverything() {
     t.deepEqual(await recordsIn(standby.client, 'drill'), ['0:a', '1:b', '2:c']);

@@ -2,17 +2,18 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import test from 'ava';
-import { problemOf, recordsIn, site } from '../../support/mirror/support.ts';
+import { problemOf, recordsIn, registryOf, site } from '../../support/mirror/support.ts';
 import { until } from '../../support/until.ts';
 
 const [primary, standby] = [await site(), await site()];
+const behind = await registryOf(primary);
 
 /** Stands in front of the primary's registry, so that it can fail while the brokers answer. */
 const front = { isDown: false, paths: [] as string[] };
 const proxy = createServer(async ({ url = '' }, response) => {
   front.paths.push(url);
   if (front.isDown) return void response.writeHead(503).end();
-  const answer = await fetch(`${primary.url}/registry${url}`);
+  const answer = await fetch(behind.url + url);
   response.writeHead(answer.status).end(await answer.text());
 }).listen(0, '127.0.0.1');
 await once(proxy, 'listening');

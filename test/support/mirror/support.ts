@@ -42,6 +42,15 @@ export async function site(options: NodeOptions = {}) {
   };
 }
 
+/**
+ * The address of a site's schema registry, once that answers. A node loads its HTTP API on first use, which on a busy
+ * machine can take longer than a mirror waits.
+ */
+export async function registryOf({ url }: { url: string }) {
+  await (await fetch(`${url}/registry/subjects`)).text();
+  return { url: `${url}/registry` };
+}
+
 export async function withWire<T>(port: number, work: (wire: Wire) => Promise<T>): Promise<T> {
   const wire = await Wire.connect(port);
   return work(wire).finally(() => wire.end());
