@@ -1,5 +1,6 @@
 /** Sparse contents of a simulated file, so that preallocated space uses no memory. Holes read as zeros. */
 const PAGE_BYTES = 4096;
+const ZEROS = Buffer.alloc(PAGE_BYTES);
 
 export class SparseBytes {
   #pages = new Map<number, Uint8Array>();
@@ -22,7 +23,10 @@ export class SparseBytes {
       const at = position + done;
       const offset = at % PAGE_BYTES;
       const count = Math.min(PAGE_BYTES - offset, bytes.length - done);
-      this.#page(Math.floor(at / PAGE_BYTES)).set(bytes.subarray(done, done + count), offset);
+      const index = Math.floor(at / PAGE_BYTES);
+      const part = bytes.subarray(done, done + count);
+      // The broker preallocates its files by writing zeros.
+      if (this.#pages.has(index) || !ZEROS.equals(part)) this.#page(index).set(part, offset);
       done += count;
     }
     if (bytes.length > 0) this.#length = Math.max(this.#length, position + bytes.length);

@@ -19,6 +19,8 @@ interface Due {
 export class SimulatedClock implements Clock {
   /** A binary min-heap of pending callbacks. */
   readonly #heap: Due[] = [];
+  /** The callbacks without a delay, which are the majority, in order. All are due at the current time. */
+  readonly #immediate: Due[] = [];
   #time = 0;
   #wallOffset = WALL_START_MS;
   #nextOrder = 0;
@@ -37,7 +39,8 @@ export class SimulatedClock implements Clock {
     assert(!Number.isNaN(ms), 'timer delay must not be NaN');
     const due: Due = { at: this.#time + Math.max(0, ms), order: this.#nextOrder, run };
     this.#nextOrder += 1;
-    this.#push(due);
+    if (due.at === this.#time) this.#immediate.push(due);
+    else this.#push(due);
     return { cancel: () => this.#cancel(due) };
   }
 
@@ -52,7 +55,7 @@ export class SimulatedClock implements Clock {
 
   /** The number of pending callbacks. */
   get waiting(): number {
-    return this.#heap.length - this.#cancelled;
+    return this.#heap.length + this.#immediate.length - this.#cancelled;
   }
 
   /** Runs the next callback at its time; false when there is none. */
@@ -79,9 +82,12 @@ export class SimulatedClock implements Clock {
 
   #stepUntil(until: number): boolean {
     for (;;) {
-      const next = this.#heap[0];
+      const immediate = this.#immediate[0];
+      const timed = this.#heap[0];
+      const next = immediate !== undefined && (timed === undefined || before(immediate, timed)) ? immediate : timed;
       if (next === undefined || next.at > until) return false;
-      this.#pop();
+      if (next === immediate) this.#immediate.shift();
+      else this.#pop();
       const run = next.run;
       if (run === null) {
         this.#cancelled -= 1;

@@ -5,6 +5,10 @@ import type { SeededRandom } from './random.ts';
 
 /** The frames that are on their way over one connection. */
 interface Route {
+  readonly to: PeerEndpoint;
+  /** Its keys among the cuts and the receivers, which are too costly to build for every frame. */
+  readonly link: string;
+  readonly receiver: string;
   lastArrivalAt: number;
   readonly frames: Set<Buffer>;
 }
@@ -49,24 +53,31 @@ export class PeerNetwork {
   }
 
   transport(name: string, shard: number): PeerTransport {
-    const routes = new Map<string, Route>();
+    const sender = `${name}/${shard}`;
+    const routes: Route[] = [];
+    const routeTo = (to: PeerEndpoint): Route => {
+      for (const route of routes)
+        if (route.to.shard === to.shard && route.to.name === to.name && route.to.channel === to.channel) return route;
+      const keys = { link: `${name}>${to.name}`, receiver: `${to.name}/${to.shard}` };
+      const route: Route = { to, ...keys, lastArrivalAt: 0, frames: new Set() };
+      routes.push(route);
+      return route;
+    };
     let own: PeerTransportHandlers | null = null;
     return {
       open: (handlers) => {
         own = handlers;
-        this.#receivers.set(`${name}/${shard}`, handlers);
+        this.#receivers.set(sender, handlers);
       },
       send: (to, bytes) => {
-        if (own === null || this.#cuts.has(`${name}>${to.name}`) || this.#random.chance(this.loss)) return;
-        if (this.#silenced.has(`${name}/${shard}`)) return;
+        if (own === null) return;
+        const route = routeTo(to);
+        if (this.#cuts.has(route.link) || this.#random.chance(this.loss) || this.#silenced.has(sender)) return;
         // A duplicate may arrive after the sender has reused its buffer.
         const frame = Buffer.from(bytes);
         this.observe?.(name, shard, to, frame);
-        if (this.#silenced.has(`${to.name}/${to.shard}`)) return;
+        if (this.#silenced.has(route.receiver)) return;
         const now = this.#clock.monotonic();
-        const key = `${to.name}/${to.shard}/${to.channel}`;
-        const route = routes.get(key) ?? { lastArrivalAt: 0, frames: new Set() };
-        routes.set(key, route);
         const passedAt = Math.max(now, this.#freeAt.get(to.name) ?? 0) + (1_000 * frame.length) / this.bytesPerS;
         this.#freeAt.set(to.name, passedAt);
         const at = Math.max(
@@ -76,7 +87,7 @@ export class PeerNetwork {
         route.lastArrivalAt = at;
         route.frames.add(frame);
         const deliver = (arrived: Buffer): void => {
-          const receiver = this.#receivers.get(`${to.name}/${to.shard}`);
+          const receiver = this.#receivers.get(route.receiver);
           if (receiver === undefined) own?.unreachable(to, true);
           else receiver.frame(arrived);
         };
@@ -96,7 +107,7 @@ export class PeerNetwork {
         });
       },
       close: () => {
-        if (this.#receivers.get(`${name}/${shard}`) === own) this.#receivers.delete(`${name}/${shard}`);
+        if (this.#receivers.get(sender) === own) this.#receivers.delete(sender);
         own = null;
       },
     };
