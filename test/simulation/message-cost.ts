@@ -1,6 +1,7 @@
 /** Pairs of clients that exchange single messages, and a count of the copies between nodes. */
 import test from 'ava';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
+import { RARE_HEARTBEATS } from '../support/rare-heartbeats.ts';
 import { Channel } from './amqp/client.ts';
 import { amqp } from './amqp/workload.ts';
 import { Run } from './cluster/run.ts';
@@ -72,7 +73,13 @@ export function testCrossings(nodes: number, shards: number): void {
   for (const { name, workload, connect } of LOADS.slice(1))
     test(`${name} crosses the network at most 7 times, on ${nodes} nodes of ${shards} shards`, (t) => {
       const { settings = {}, listeners = [] } = workload;
-      const cluster = new SimulatedCluster({ seed: 1, nodes, shards: () => shards, settings, listeners });
+      const cluster = new SimulatedCluster({
+        seed: 1,
+        nodes,
+        shards: () => shards,
+        settings: { ...settings, ...RARE_HEARTBEATS },
+        listeners,
+      });
       cluster.runUntil(() => cluster.problems.length === 0, 60_000, 'the cluster');
       const copies: number[] = [];
       function* measure(): Task {

@@ -33,7 +33,6 @@ import { NO_SECURITY, securityWithShares, type UserShares } from './no-security.
 export const NATIVE_PORT = 7625;
 const NATIVE: SimulatedListener = { name: 'native', port: NATIVE_PORT, setup: () => nativeSessionFactory };
 const ARENA_BYTES = 32 * MIB;
-const TIMING = { heartbeatMs: 100, failureTimeoutMs: 1_000 };
 /** Short enough for links to rest and wake many times in each run. */
 const LINK_IDLE_MS = 500;
 const SHARD_RESTART_MS = 50;
@@ -352,7 +351,7 @@ export class SimulatedNode {
   #remotes({ network }: Membership): (shard: number) => CreateRemote {
     const { name } = this;
     const options = {
-      ...TIMING,
+      ...timingOf(this.#options.settings),
       idleMs: LINK_IDLE_MS,
       name,
       credential: '',
@@ -373,7 +372,7 @@ export class SimulatedNode {
       endpoints,
     };
     return {
-      ...TIMING,
+      ...timingOf(this.#options.settings),
       registration,
       seeds,
       migrated: false,
@@ -382,6 +381,11 @@ export class SimulatedNode {
     };
   }
 }
+
+const timingOf = (settings: Partial<Settings>) => ({
+  heartbeatMs: settings['cluster.heartbeatMs'] ?? 100,
+  failureTimeoutMs: settings['cluster.failureTimeoutMs'] ?? 1_000,
+});
 
 const unchanged = <T>(value: T): T => value;
 

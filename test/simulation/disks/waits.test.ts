@@ -1,12 +1,13 @@
 /** No operation waits for more durable writes or round trips than the manual's table says. */
 import test from 'ava';
+import { RARE_HEARTBEATS } from '../../support/rare-heartbeats.ts';
 import { BOUNDS, COLUMNS, START_BOUNDS } from './bounds.ts';
 import { countStartWaits, countWaits, type OperationName } from './measure.ts';
 import { Site } from './site.ts';
 
 for (const [column, { title, unit, durability, size }] of COLUMNS.entries())
   test.serial(`the table of waits holds: ${title}`, async (t) => {
-    const site = new Site({ 'topics.durability': durability }, size);
+    const site = new Site({ 'topics.durability': durability, ...RARE_HEARTBEATS }, size);
     const exceeded: string[] = [];
     let total = 0;
     for (const [name, bounds] of Object.entries(BOUNDS)) {

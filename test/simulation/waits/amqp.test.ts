@@ -129,8 +129,8 @@ const isRefusal = (outcome: unknown): boolean => outcome === REFUSED || outcome 
 const ACK: Step = ['basic.ack', { deliveryTag: 1 }];
 
 test.afterEach.always(() => {
-  world.reset();
   for (const { connection } of clients.splice(0)) connection.close();
+  world.cleanUp();
 });
 
 for (const point of ['login', 'attach'])
@@ -498,7 +498,7 @@ test('a deleted virtual host leaves all its coordinators, and its name works aga
     world.pass(afterMs);
     if (index % 2 === 1) world.replaceCoordinators();
   }
-  world.until(() => !storedText().includes('preview'));
+  world.untilSlowly(() => !storedText().includes('preview'));
   world.replaceCoordinators();
   world.pass(3_000);
   t.notRegex(storedText(), /preview/);
@@ -520,7 +520,7 @@ test('a former mapping is remembered only while a waiting message has it, howeve
   world.pass(5_000);
   t.like(client.send(['basic.get', { queue: 'patient', noAck: true }]).next('basic.get-ok'), { exchange: 'former' });
   world.pass(20_000);
-  world.until(() => !storedText().includes('"exchange":"former"'));
+  world.untilSlowly(() => !storedText().includes('"exchange":"former"'));
 });
 
 test("the messages for a banned user's bindings enter their queue exactly once, through failovers", (t) => {

@@ -103,8 +103,8 @@ const READ_LOSSES = lossesOf((user) => `read mqtt ${user}/#`);
 const WRITE_LOSSES = lossesOf((user) => `write mqtt ${user}/#`);
 
 test.afterEach.always(() => {
-  world.reset();
   for (const { connection } of clients.splice(0)) connection.close();
+  world.cleanUp();
 });
 
 // ---- CONNECT and SUBSCRIBE

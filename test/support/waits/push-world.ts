@@ -24,6 +24,7 @@ import { Run } from '../../simulation/cluster/run.ts';
 import type { ClusterWorkload } from '../../simulation/cluster/workload.ts';
 import { Broker } from '../../simulation/queues/broker.ts';
 import { batch } from '../kafka/requests.ts';
+import { RARE_HEARTBEATS } from '../rare-heartbeats.ts';
 
 /** Has every right. */
 export const ROOT = 'root';
@@ -50,12 +51,18 @@ export class PushWorld {
   readonly #expired = new Set<string>();
   readonly #metadata: ShardMetadata[] = [];
   readonly #extensions = new Map<number, QueueExtension>();
+  readonly #created: string[] = [];
   #names = 0;
 
   /** A process can have only one, because it replaces the workload's extension. */
   constructor({ name, settings = {}, listeners = [] }: ClusterWorkload) {
     Object.assign(EXTENSIONS, { [name]: this.#withHolds(EXTENSIONS[name] as ExtensionFactory) });
-    this.cluster = new SimulatedCluster({ seed: 1, settings, listeners, adjustInit: (init) => this.#withLogins(init) });
+    this.cluster = new SimulatedCluster({
+      seed: 1,
+      settings: { ...settings, ...RARE_HEARTBEATS },
+      listeners,
+      adjustInit: (init) => this.#withLogins(init),
+    });
     this.run = new Run(this.cluster);
     this.until(() => this.cluster.problems.length === 0);
     const rights = ['all topic', 'all mqtt #', 'all mqttClient', 'all queue', 'all exchange'];
@@ -73,6 +80,16 @@ export class PushWorld {
     deepStrictEqual(this.cluster.violations.splice(0), []);
   }
 
+  /** For a condition that is costly to test. It is tested once a second. */
+  untilSlowly(condition: () => unknown): void {
+    let testAt = 0;
+    this.until(() => {
+      if (this.run.now < testAt) return false;
+      testAt = this.run.now + 1_000;
+      return condition();
+    });
+  }
+
   finish(task: Task<unknown>): void {
     this.until(this.cluster.spawn(task));
   }
@@ -81,6 +98,12 @@ export class PushWorld {
   reset(): void {
     this.#holds.clear();
     this.unavailable.clear();
+  }
+
+  /** Also deletes the test's topics, each of which would cost every coordinator work in all later tests. */
+  cleanUp(): void {
+    this.reset();
+    for (const name of this.#created.splice(0)) if (this.topic(name) !== undefined) this.deleteTopic(name);
   }
 
   /** @param point `login`, `intercept`, `peek`, `commit`, `topics`, `share` (of queue memory), or the `op` of a command. */
@@ -130,8 +153,13 @@ export class PushWorld {
   };
 
   createTopic(name: string, settings: Partial<TopicSettings>): void {
-    this.finish(this.run.createTopic(name, 1, settings));
+    this.#create(name, settings);
     this.pass(1_500);
+  }
+
+  #create(name: string, settings: Partial<TopicSettings>): void {
+    this.#created.push(name);
+    this.finish(this.run.createTopic(name, 1, settings));
   }
 
   alterTopic(name: string, settings: Partial<TopicSettings>): void {
@@ -157,7 +185,7 @@ export class PushWorld {
   /** Creates a topic and writes a record to it before any queue coordinator has had a turn. */
   createWithRecord(name: string, settings: Partial<TopicSettings>, value: string): void {
     this.withoutCoordinators(() => {
-      this.finish(this.run.createTopic(name, 1, settings));
+      this.#create(name, settings);
       this.pass(100);
       this.produce(name, value);
     });
