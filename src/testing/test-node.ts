@@ -17,6 +17,16 @@ const READY_MS_MAX = 90_000;
 /** The pause between polls grows, because they take CPU time from the nodes that they wait for. */
 const POLL_MS = { first: 50, max: 400 };
 
+/**
+ * A node changes V8's flags after its start. In one cache, it and the test's process would keep rejecting and replacing
+ * each other's entries for the modules that it loads later.
+ */
+export function compileCacheOfNodes(): string | undefined {
+  createRequire(import.meta.url)(COMPILE_CACHE).enablePrivateCompileCache();
+  const shared = process.env.NODE_COMPILE_CACHE;
+  return shared && join(shared, 'nodes');
+}
+
 /** One process of a {@link TestCluster}. */
 export class TestNode {
   readonly id: number;
@@ -62,8 +72,7 @@ export class TestNode {
   /** Resolves once the node listens, which may be before it has joined; see {@link ready}. */
   async start(): Promise<void> {
     if (this.#child !== null) throw new Error(`node ${this.id} is already running`);
-    createRequire(import.meta.url)(COMPILE_CACHE).enablePrivateCompileCache();
-    const env = { UV_THREADPOOL_SIZE: '8', ...forkEnvironment() };
+    const env = { UV_THREADPOOL_SIZE: '8', ...forkEnvironment(), NODE_COMPILE_CACHE: compileCacheOfNodes() };
     const entry = this.checkout === undefined ? ENTRY : join(this.checkout, 'src/testing/node-process.ts');
     const child = fork(entry, { env, execArgv: [], stdio: ['ignore', 'ignore', 'pipe', 'ipc'] });
     this.#child = child;

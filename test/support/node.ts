@@ -9,6 +9,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { compileCacheOfNodes } from '../../src/testing/test-node.ts';
 import { testConsole, testDependencies } from './console.ts';
 import { shardsOr } from './shards.ts';
 import { bind, type Release, takeSlots } from './slots.ts';
@@ -107,15 +108,6 @@ function isFree(port: number): Promise<boolean> {
     server.once('error', () => resolve(false));
     server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
   });
-}
-
-/**
- * A node changes V8's flags after its start. In one cache, it and the test processes would keep rejecting and replacing
- * each other's entries for the modules that it loads later.
- */
-function compileCacheOfNodes(): string | undefined {
-  const shared = process.env.NODE_COMPILE_CACHE;
-  return shared && join(shared, 'nodes');
 }
 
 /** A test file can end without its hooks. */

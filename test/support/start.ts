@@ -11,9 +11,9 @@ export type { ClusterOptions, TestCluster } from '../../src/testing/cluster.ts';
 
 /**
  * A busy machine does not stall a node for this long. Its peers still notice a killed node at once, by its closed
- * ports.
+ * ports. With so long a timeout, the default's frequent heartbeats would only cost CPU time.
  */
-const LONG_FAILURE_TIMEOUT_MS = 20_000;
+const PATIENT = { 'cluster.failureTimeoutMs': 20_000, 'cluster.heartbeatMs': 250 } as const;
 /** For tests in which a silent or broken node must be noticed. */
 export const NOTICES_FAILURES = { 'cluster.failureTimeoutMs': 3_000 } as const;
 
@@ -43,7 +43,7 @@ export function startCluster(
     throw new TypeError('a cluster takes its shards in settings, as in { settings: { shards: 3 } }');
   const settingsOf = (id: number): Partial<Settings> => {
     const given = typeof settings === 'function' ? settings(id) : settings;
-    return { shards: defaultShards(given), 'cluster.failureTimeoutMs': LONG_FAILURE_TIMEOUT_MS, ...given };
+    return { shards: defaultShards(given), ...(!('cluster.failureTimeoutMs' in given) && PATIENT), ...given };
   };
   return withSlots(options.nodes ?? 3, () => start({ ...options, settings: settingsOf }));
 }

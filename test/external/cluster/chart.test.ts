@@ -12,6 +12,7 @@ import { DEPLOY, renderManifest } from '../../../bin/tools/manifest.ts';
 import { resolveSettings, type Sources } from '../../../src/settings/config.ts';
 import { flagName, type Settings, settingKeys } from '../../../src/settings/settings.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
+import { compileCacheOfNodes } from '../../../src/testing/test-node.ts';
 import { Pod, parseResources, type Resource, render, ZONE } from '../../support/chart.ts';
 import { parsePage } from '../../support/docs/page.ts';
 import { BIN, freePort } from '../../support/node.ts';
@@ -76,8 +77,7 @@ async function start(t: ExecutionContext, pod: Pod) {
     flags.push(`--${listener}-port ${await freePort()}`);
   if (pod.environment.CALLBOARD_KAFKA_OUTSIDE_PORT) flags.push(`--kafka-outside-port ${await freePort()}`);
   const aws = { AWS_ACCESS_KEY_ID: 'test', AWS_SECRET_ACCESS_KEY: 'test', AWS_EC2_METADATA_DISABLED: 'true' };
-  const { PATH, NODE_COMPILE_CACHE } = process.env;
-  const env = { ...pod.mount(root), ...aws, PATH, NODE_COMPILE_CACHE };
+  const env = { ...pod.mount(root), ...aws, PATH: process.env.PATH, NODE_COMPILE_CACHE: compileCacheOfNodes() };
   const script = pod.script((own) => `"$0" "$1" start ${own} ${flags.join(' ')}`);
   const release = await takeSlots(1);
   const child = spawn('sh', ['-c', script, process.execPath, BIN], { cwd: root, env });
