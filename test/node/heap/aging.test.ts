@@ -31,6 +31,10 @@ async function readMetadata(client: Client): Promise<string> {
   return Buffer.from(bytes).toString();
 }
 
+/** The names of deleted things in the text, each with what precedes it. */
+const namesIn = (text: string): string[] =>
+  [...text.matchAll(/gone\d-[\w-]+/g)].map(({ index, 0: name }) => text.slice(Math.max(0, index - 40), index) + name);
+
 test('memory, metadata and metric series are back where they were after every kind of thing has come and gone', async (t) => {
   t.timeout(4 * SETTLE_MS_MAX);
   await using folder = await mkdtempDisposable(join(tmpdir(), 'callboard-aging-'));
@@ -61,7 +65,7 @@ test('memory, metadata and metric series are back where they were after every ki
     const { queues, indexes, groups } = chargesIn(metrics);
     return {
       charges: { queues, indexes, groups },
-      names: [...new Set(JSON.stringify([metadata, [...metrics.keys()]]).match(/.{0,40}gone\d-[\w-]+/g))],
+      names: [...new Set(namesIn(JSON.stringify([metadata, [...metrics.keys()]])))],
     };
   }
 
@@ -70,7 +74,7 @@ test('memory, metadata and metric series are back where they were after every ki
     const end = performance.now() + SETTLE_MS_MAX;
     for (let state = await measure(); ; state = await measure()) {
       if (isSettled(state) || performance.now() > end) return state;
-      await pause(250);
+      await pause(1_000);
     }
   }
 

@@ -84,7 +84,7 @@ export async function cutAt(
     await look(build, moment, index);
     for (const built of folders) await rm(built, { recursive: true });
     // The memory of a stopped node must not count against the next one.
-    collectGarbage();
+    if (folders.length > 0) collectGarbage();
   }
 }
 
