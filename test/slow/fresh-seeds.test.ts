@@ -13,7 +13,9 @@ const usesSeeds = (file: string): boolean => /^import .*\/support\/seeds\.ts';$/
 
 for (const file of testFiles().filter(usesSeeds).sort())
   test.serial(`TEST_SEED_OFFSET=${offset} npx ava ${file}`, async (t) => {
-    const child = spawn(process.execPath, [AVA, file], { env: { ...process.env, TEST_SEED_OFFSET: offset } });
+    // A file of synchronous tests reports nothing until its last one has ended.
+    const args = [AVA, file, '--timeout=20m'];
+    const child = spawn(process.execPath, args, { env: { ...process.env, TEST_SEED_OFFSET: offset } });
     const [output, errors, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'exit')]);
     t.is(code, 0, output + errors);
   });
