@@ -17,7 +17,7 @@ import type { TopicId } from '../src/model/ids.ts';
 import { type EmitMetric, OTHER, type Sample, SampleSet } from '../src/model/metrics.ts';
 import { sortItems } from '../src/model/sort.ts';
 import type { Topic } from '../src/model/topic.ts';
-import type { AccessReply } from '../src/requests/access.ts';
+import type { AccessReply } from '../src/requests/calls/access.ts';
 import {
   CLIENT_IDS_LISTED,
   type ClientQuery,

@@ -7,7 +7,7 @@ import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
 import type { EmitMetric } from '../src/model/metrics.ts';
-import type { ShardTree } from '../src/requests/cluster.ts';
+import type { ShardTree } from '../src/requests/calls/cluster.ts';
 
 export type ShardStatusRequest =
   /** Requests the status; the reply is `counted`. */

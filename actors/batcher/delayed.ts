@@ -5,7 +5,7 @@ import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
-import type { ScheduleReply, ScheduleRequest } from '../../src/requests/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress, schedulerOf } from '../scheduler/contract.ts';
@@ -22,7 +22,7 @@ export function publishDelayed(
   const { topic, partition, deliverAt, delegation, delayMsAllowed } = message;
   const builder = new BatchBuilder(0);
   builder.add(message.timestamp, message.key, message.value, message.headers);
-  const ask: ScheduleRequest = {
+  const ask: RequestOf<'schedule'> = {
     call: 'schedule',
     topic,
     partition,
@@ -41,7 +41,7 @@ export function publishDelayed(
       { type: 'scheduling', ask },
       (response) => {
         if (response.type !== 'refused')
-          then({ handle: formatHandle((response.reply as ScheduleReply).handles[0] as ScheduleHandle) });
+          then({ handle: formatHandle((response.reply as ReplyOf<'schedule'>).handles[0] as ScheduleHandle) });
         else if (isTemporary(response.fault) && client.context.monotonic() < deadline) client.after(RETRY_MS, attempt);
         else then({ fault: response.fault });
       },

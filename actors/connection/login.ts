@@ -3,13 +3,9 @@ import type { Context } from '../../runtime/actor.ts';
 import type { Action, Origin, Principal, Resource, SaslMechanism } from '../../src/model/access.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import {
-  type AccessReply,
-  type AuthenticateRequest,
-  isAccessRequest,
-  type SessionAccess,
-} from '../../src/requests/access.ts';
-import type { ControlRequest } from '../../src/requests/request.ts';
+import { type AccessReply, isAccessRequest } from '../../src/requests/calls/access.ts';
+import type { ControlRequest, RequestOf } from '../../src/requests/request.ts';
+import type { SessionAccess } from '../../src/requests/session-access.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { type Done, NO_HOLDS, refuse } from '../requests/request-context.ts';
 import { denyRead, guardRequest } from '../requests/request-guard.ts';
@@ -145,7 +141,7 @@ export class Login implements SessionAccess {
     }
   }
 
-  #authenticate({ mechanism, message }: AuthenticateRequest, done: Done): void {
+  #authenticate({ mechanism, message }: RequestOf<'authenticate'>, done: Done): void {
     if (!this.enabled) refuse(done, fault('INVALID_REQUEST', 'authentication is not enabled on this node'));
     else if (this.#verifying) this.#reject(fault('AUTHENTICATION_FAILED', 'another login is in progress'), done);
     else {

@@ -5,9 +5,8 @@ import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { LISTENERS } from '../../src/model/listeners.ts';
 import type { QueueRef } from '../../src/model/queue.ts';
-import type { ReceivedPart } from '../../src/requests/named-queues.ts';
-import type { ControlRequest, Reply } from '../../src/requests/request.ts';
-import { RIGHTS, type Rights } from '../../src/requests/rights.ts';
+import type { ReceivedPart } from '../../src/requests/calls/named-queues.ts';
+import { type ControlRequest, type Reply, rulesOf } from '../../src/requests/request.ts';
 import { recordsIn } from '../requests/traffic.ts';
 
 const PROTOCOLS = new Map<string | undefined, UseProtocol>(LISTENERS.map(({ name, protocol }) => [name, protocol]));
@@ -101,7 +100,9 @@ const isNotFound = ({ code }: Fault): boolean => code.startsWith('UNKNOWN_');
 
 /** The topic on which a request needs rights. Empty if there are several, or none. */
 function topicOf(request: ControlRequest): string | TopicId {
-  const topics = (RIGHTS[request.call] as Rights).needs(request).filter(({ type }) => type === 'topic');
+  const topics = rulesOf(request)
+    .needs(request)
+    .filter(({ type }) => type === 'topic');
   const first = topics[0]?.name ?? '';
   return topics.every(({ name }) => name === first) ? first : '';
 }

@@ -14,17 +14,7 @@ import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { GroupTime } from '../../src/model/group-settings.ts';
 import { mirrorNamed } from '../../src/model/mirror/documents.ts';
 import { resetMetadata } from '../../src/model/ownership.ts';
-import type { InspectGroupRequest } from '../../src/requests/classic.ts';
-import type {
-  AlteredGroupsRequest,
-  AlterGroupRequest,
-  DeleteGroupRequest,
-  DescribeGroupRequest,
-  GroupSettingsRequest,
-  GroupsReply,
-  GroupsRequest,
-  ResetGroupRequest,
-} from '../../src/requests/groups.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { groupBacklogs } from './backlogs.ts';
 import type { GroupLog } from './log.ts';
 import { PartitionQueries } from './partition-queries.ts';
@@ -33,14 +23,14 @@ import { describeGroup } from './report.ts';
 import { planReset } from './reset.ts';
 
 type Ask =
-  | GroupsRequest
-  | DescribeGroupRequest
-  | InspectGroupRequest
-  | ResetGroupRequest
-  | DeleteGroupRequest
-  | GroupSettingsRequest
-  | AlteredGroupsRequest
-  | AlterGroupRequest;
+  | RequestOf<'groups'>
+  | RequestOf<'describeGroup'>
+  | RequestOf<'inspectGroup'>
+  | RequestOf<'resetGroup'>
+  | RequestOf<'deleteGroup'>
+  | RequestOf<'groupSettings'>
+  | RequestOf<'alteredGroups'>
+  | RequestOf<'alterGroup'>;
 
 export class GroupAdministration {
   readonly #context: Context<never>;
@@ -92,7 +82,7 @@ export class GroupAdministration {
     }
   }
 
-  #list({ reading, backlogs: query }: GroupsRequest): GroupsReply {
+  #list({ reading, backlogs: query }: RequestOf<'groups'>): ReplyOf<'groups'> {
     const { groups, topics, metadata } = this.#state;
     if (query !== undefined)
       return {
@@ -108,7 +98,7 @@ export class GroupAdministration {
     };
   }
 
-  #inspect(incoming: Incoming<InspectGroupRequest>): void {
+  #inspect(incoming: Incoming<RequestOf<'inspectGroup'>>): void {
     const report = inspect(this.#state.groups, this.#state.topics, incoming.ask.group);
     if (report !== undefined) this.#log.respond(incoming, { call: 'inspectGroup', report });
     else this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
@@ -124,7 +114,7 @@ export class GroupAdministration {
     return groups.classicGroups.get(group)?.members.get(id) ?? groups.get(group)?.members.get(id);
   }
 
-  #describe(incoming: Incoming<DescribeGroupRequest>): void {
+  #describe(incoming: Incoming<RequestOf<'describeGroup'>>): void {
     const { group: name, popped } = incoming.ask;
     const classicGroup = this.#state.groups.classicGroups.get(name);
     // A classic group has no persisted state until its first join phase completes, and a POP group may never have any.
@@ -138,7 +128,7 @@ export class GroupAdministration {
     this.queries.ask(queries, (responses) => this.#log.respond(incoming, reply(responses, this.#context.now())));
   }
 
-  #groupToReset({ group: name, creates }: ResetGroupRequest): Result<Group> {
+  #groupToReset({ group: name, creates }: RequestOf<'resetGroup'>): Result<Group> {
     const group = emptyGroup(this.#state.groups, name);
     if (group.ok || group.fault.code !== 'UNKNOWN_GROUP') return group;
     // A component holds back retention even if it has no offsets, and only a reset frees those records.
@@ -147,7 +137,7 @@ export class GroupAdministration {
     return full === null ? ok(new Group(name)) : { ok: false, fault: full };
   }
 
-  #reset(incoming: Incoming<ResetGroupRequest>): void {
+  #reset(incoming: Incoming<RequestOf<'resetGroup'>>): void {
     const group = this.#groupToReset(incoming.ask);
     if (!group.ok) {
       this.#log.refuse(incoming, group.fault);
@@ -176,7 +166,7 @@ export class GroupAdministration {
     });
   }
 
-  #delete(incoming: Incoming<DeleteGroupRequest>): void {
+  #delete(incoming: Incoming<RequestOf<'deleteGroup'>>): void {
     const group = emptyGroup(this.#state.groups, incoming.ask.group);
     let refused = group.ok ? this.#rehearsalRefusal(group.value) : group.fault;
     if (!incoming.ask.validateOnly) refused ??= this.#log.propose([{ group: incoming.ask.group, type: 'deleted' }]);
@@ -199,14 +189,14 @@ export class GroupAdministration {
   }
 
   /** Also works for unknown groups, because settings can be made before a group exists. */
-  #settings(incoming: Incoming<GroupSettingsRequest>): void {
+  #settings(incoming: Incoming<RequestOf<'groupSettings'>>): void {
     const { groups } = this.#state;
     const { group } = incoming.ask;
     const own = Object.keys(groups.settingsOf(group)) as GroupTime[];
     this.#log.respond(incoming, { call: 'groupSettings', inForce: groups.timesOf(group), own });
   }
 
-  #alter(incoming: Incoming<AlterGroupRequest>): void {
+  #alter(incoming: Incoming<RequestOf<'alterGroup'>>): void {
     const { group, change, validateOnly } = incoming.ask;
     const { groups } = this.#state;
     const record = alterSettings(groups, group, change, incoming.allowance);

@@ -10,17 +10,12 @@ import { join, keepAlive, leave, sync } from '../../src/core/group/classic/reque
 import { type ClientInfo, refreshGroup } from '../../src/core/group/consumer/heartbeat.ts';
 import { assert, unreachable } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type {
-  JoinGroupRequest,
-  KeepAliveRequest,
-  LeaveGroupRequest,
-  SyncGroupRequest,
-} from '../../src/requests/classic.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { freshUuid } from '../uuid.ts';
 import type { GroupLog } from './log.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
 
-type Waiting = Incoming<JoinGroupRequest | SyncGroupRequest>;
+type Waiting = Incoming<RequestOf<'joinGroup'> | RequestOf<'syncGroup'>>;
 
 export class ClassicCalls {
   readonly #context: Context<never>;
@@ -36,24 +31,24 @@ export class ClassicCalls {
     this.#state = state;
   }
 
-  join(incoming: Incoming<JoinGroupRequest>, who: ClientInfo): void {
+  join(incoming: Incoming<RequestOf<'joinGroup'>>, who: ClientInfo): void {
     const { ask } = incoming;
     const freshId = `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}`;
     this.#wait(incoming, (request) => join(this.#state.groups, ask, { ...who, request, freshId }, this.#state.now));
   }
 
-  sync(incoming: Incoming<SyncGroupRequest>): void {
+  sync(incoming: Incoming<RequestOf<'syncGroup'>>): void {
     this.#wait(incoming, (request) => sync(this.#state.groups, incoming.ask, request, this.#state.now));
   }
 
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
-  keepAlive(incoming: Incoming<KeepAliveRequest>): void {
+  keepAlive(incoming: Incoming<RequestOf<'keepAlive'>>): void {
     const refused = keepAlive(this.#state.groups, incoming.ask, this.#state.now);
     if (refused !== null) this.#log.refuse(incoming, refused);
     else this.#log.respond(incoming, { call: 'keepAlive' });
   }
 
-  leave(incoming: Incoming<LeaveGroupRequest>): void {
+  leave(incoming: Incoming<RequestOf<'leaveGroup'>>): void {
     const { group, members } = incoming.ask;
     const refusal = this.#log.refusal;
     const left =

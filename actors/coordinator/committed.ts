@@ -19,12 +19,12 @@ import { type CommittedEntry, splitRecord } from '../../src/core/group/record.ts
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { losslessSince, type PartitionPlacement } from '../../src/model/metadata/cluster.ts';
-import type { CommittedReply, CommittedRequest } from '../../src/requests/groups.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { GroupLog } from './log.ts';
 import type { PartitionQueries, PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
 
-type Ask = Incoming<CommittedRequest>;
+type Ask = Incoming<RequestOf<'committed'>>;
 type OffsetCheck = readonly [key: PartitionKey, committed: Committed, question: PartitionQuery];
 
 /** How long to wait for a partition to start, so that a broken one cannot block the group's other offsets. */
@@ -171,7 +171,7 @@ export class CommittedOffsets {
 
   #respond(incoming: Ask): void {
     const group = this.#state.groups.get(incoming.ask.group);
-    const parts: CommittedReply['parts'][number][] = [];
+    const parts: ReplyOf<'committed'>['parts'][number][] = [];
     for (const key of keysOf(incoming, group)) {
       const isKept = this.#state.metadata.isKept(topicOf(key));
       if (isKept && incoming.ask.places === undefined) continue;

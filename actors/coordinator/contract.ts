@@ -4,7 +4,7 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Allowance, Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId } from '../../src/model/ids.ts';
-import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/requests/request.ts';
+import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/requests/calls/groups.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
 
 export type { GroupReply, GroupRequest };

@@ -46,15 +46,7 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import { isRestoreId } from '../../src/model/mirror/link.ts';
 import { takeNext } from '../../src/model/take-next.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type {
-  CommitOffsetsRequest,
-  DropOffsetsRequest,
-  JoinGroupRequest,
-  KeepAliveRequest,
-  LeaveGroupRequest,
-  SyncGroupRequest,
-} from '../../src/requests/classic.ts';
-import type { CommitRequest, GroupsReply, HeartbeatRequest } from '../../src/requests/groups.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
@@ -73,7 +65,7 @@ import { ShareCalls } from './share-calls.ts';
 import { GroupTopics } from './topics.ts';
 import { GroupTransactions } from './transactions.ts';
 
-type ClassicCall = JoinGroupRequest | SyncGroupRequest | KeepAliveRequest | LeaveGroupRequest;
+type ClassicCall = RequestOf<'joinGroup'> | RequestOf<'syncGroup'> | RequestOf<'keepAlive'> | RequestOf<'leaveGroup'>;
 
 export interface GroupRules extends WithMetadata {
   readonly requests: { readonly security: ConnectionSecurity };
@@ -258,7 +250,7 @@ export class GroupCalls {
     }
   }
 
-  #commitOffsets(ask: CommitOffsetsRequest): Result<CommitDecision> {
+  #commitOffsets(ask: RequestOf<'commitOffsets'>): Result<CommitDecision> {
     if (ask.mirror === undefined)
       return this.#committed.withEpochs(
         commitKafkaOffsets(this.#groups, this.topics, ask, this.#moment),
@@ -278,7 +270,7 @@ export class GroupCalls {
     };
   }
 
-  #mirroredGroups(mirror: string): GroupsReply {
+  #mirroredGroups(mirror: string): ReplyOf<'groups'> {
     const isCopying = this.#copiedBy(mirror);
     const counts = [...this.#groups.all()].map(
       ({ name }) => [name, countMirroredOffsets(this.#groups, name, isCopying)] as const,
@@ -286,7 +278,7 @@ export class GroupCalls {
     return { call: 'groups', groups: [], mirrored: counts.filter(([, count]) => count > 0) };
   }
 
-  #dropOffsets(ask: DropOffsetsRequest): Result<CommitDecision> {
+  #dropOffsets(ask: RequestOf<'dropOffsets'>): Result<CommitDecision> {
     if (ask.mirror === undefined) return dropOffsets(this.#groups, this.topics, ask);
     const isCopying = this.#copiedBy(ask.mirror);
     const follows = countMirroredOffsets(this.#groups, ask.group, isCopying) > 0;
@@ -329,7 +321,7 @@ export class GroupCalls {
     }
   }
 
-  #join(incoming: Incoming<JoinGroupRequest>, who: ClientInfo, assigned: boolean): void {
+  #join(incoming: Incoming<RequestOf<'joinGroup'>>, who: ClientInfo, assigned: boolean): void {
     const member = assigned ? this.#mixed.join(incoming, who) : incoming.ask.member;
     if (member !== null) this.#classic.join({ ...incoming, ask: { ...incoming.ask, member } }, who);
   }
@@ -477,7 +469,7 @@ export class GroupCalls {
 
   // ---- heartbeats
 
-  #heartbeat(received: Incoming<HeartbeatRequest>, who: ClientInfo, openedAt: number): void {
+  #heartbeat(received: Incoming<RequestOf<'heartbeat'>>, who: ClientInfo, openedAt: number): void {
     const incoming = this.#withMemberId(received);
     const { ask } = incoming;
     if (this.#mayBeStale(incoming, openedAt)) {
@@ -506,7 +498,7 @@ export class GroupCalls {
   }
 
   /** True if the heartbeat would release partitions and may have been delayed on an abandoned connection. */
-  #mayBeStale({ ask, from: { name } }: Incoming<HeartbeatRequest>, openedAt: number): boolean {
+  #mayBeStale({ ask, from: { name } }: Incoming<RequestOf<'heartbeat'>>, openedAt: number): boolean {
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     if (member === undefined || !releases(ask, member)) return false;
     return this.#heartbeats.guards.requiresRetry(member, { name, openedAt });
@@ -517,7 +509,7 @@ export class GroupCalls {
   }
 
   /** Generates a member id for a client that joins without one. */
-  #withMemberId(incoming: Incoming<HeartbeatRequest>): Incoming<HeartbeatRequest> {
+  #withMemberId(incoming: Incoming<RequestOf<'heartbeat'>>): Incoming<RequestOf<'heartbeat'>> {
     const { ask } = incoming;
     if (ask.member !== '' || ask.epoch !== JOIN) return incoming;
     return { ...incoming, ask: { ...ask, member: freshUuid(this.#context.random) } };
@@ -565,7 +557,7 @@ export class GroupCalls {
 
   // ---- offsets
 
-  #commit({ ask, ...incoming }: Incoming<CommitRequest>): void {
+  #commit({ ask, ...incoming }: Incoming<RequestOf<'commit'>>): void {
     const { offsetRetentionMs } = this.#rules;
     const decision = commit(this.#groups, this.topics, ask, this.committedAt, offsetRetentionMs);
     this.#log.decided(incoming, 'commit', this.#committed.withEpochs(decision, this.#rules.memoryEpoch));

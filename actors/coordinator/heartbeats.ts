@@ -11,10 +11,10 @@ import type { Groups } from '../../src/core/group/groups.ts';
 import { fromTopicPartitions, toTopicPartitions } from '../../src/core/group/partition-sets.ts';
 import { groupLimitsOf, type MemberLimits } from '../../src/model/group-limits.ts';
 import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { HeartbeatReply, HeartbeatRequest } from '../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Incoming } from './parts.ts';
 
-export interface Held extends Incoming<HeartbeatRequest> {
+export interface Held extends Incoming<RequestOf<'heartbeat'>> {
   readonly member: Member;
   /** When to respond even without an update, on the session clock. */
   readonly until: number;
@@ -45,7 +45,7 @@ export class Heartbeats {
   }
 
   /** Holds a heartbeat until there is an update, for at most one heartbeat interval so that the session stays alive. */
-  hold(incoming: Incoming<HeartbeatRequest>, member: Member, now: number): void {
+  hold(incoming: Incoming<RequestOf<'heartbeat'>>, member: Member, now: number): void {
     const { group } = incoming.ask;
     const held = this.#held.get(group) ?? new Map<string, Held>();
     this.#held.set(group, held);
@@ -72,12 +72,12 @@ export class Heartbeats {
   }
 
   /** True if the member may not have its current epoch or assignment. */
-  hasUpdate(incoming: Incoming<HeartbeatRequest>, member: Member): boolean {
+  hasUpdate(incoming: Incoming<RequestOf<'heartbeat'>>, member: Member): boolean {
     return incoming.ask.epoch !== member.epoch || this.#unknown(incoming, member);
   }
 
   /** Builds the response, including the assignment if the member may lack it, and records it as sent. */
-  reply(incoming: Incoming<HeartbeatRequest>, member: Member): HeartbeatReply {
+  reply(incoming: Incoming<RequestOf<'heartbeat'>>, member: Member): ReplyOf<'heartbeat'> {
     const limits = this.#limitsOf(incoming.ask.group);
     const base = {
       call: 'heartbeat',
@@ -104,7 +104,7 @@ export class Heartbeats {
     return { ...limits, members: Math.min(group.members.size, partitions) };
   }
 
-  #unknown({ ask, from }: Incoming<HeartbeatRequest>, member: Member): boolean {
+  #unknown({ ask, from }: Incoming<RequestOf<'heartbeat'>>, member: Member): boolean {
     const sent = this.#lastSent.get(member);
     if (sent === undefined || sent.epoch !== member.epoch || sent.moves !== member.moves) return true;
     // A response sent on an earlier connection may have been lost.
@@ -115,7 +115,7 @@ export class Heartbeats {
 }
 
 /** The response to a permanent or temporary leave. */
-export function leaveResponse(ask: HeartbeatRequest): HeartbeatReply {
+export function leaveResponse(ask: RequestOf<'heartbeat'>): ReplyOf<'heartbeat'> {
   return { call: 'heartbeat', member: ask.member, epoch: ask.epoch, heartbeatMs: 0 };
 }
 

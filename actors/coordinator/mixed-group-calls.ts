@@ -11,12 +11,7 @@ import { type ClientInfo, expel } from '../../src/core/group/consumer/heartbeat.
 import { touch } from '../../src/core/group/consumer/timeouts.ts';
 import type { Group } from '../../src/core/group/group.ts';
 import { fault } from '../../src/model/faults.ts';
-import type {
-  JoinGroupRequest,
-  KeepAliveRequest,
-  LeaveGroupRequest,
-  SyncGroupRequest,
-} from '../../src/requests/classic.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { freshUuid } from '../uuid.ts';
 import type { GroupLog } from './log.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
@@ -38,7 +33,7 @@ export class MixedGroupCalls {
   }
 
   /** @returns the member id if the group was downgraded and the join must continue as a classic one; otherwise null. */
-  join(incoming: Incoming<JoinGroupRequest>, who: ClientInfo): string | null {
+  join(incoming: Incoming<RequestOf<'joinGroup'>>, who: ClientInfo): string | null {
     const { ask } = incoming;
     const id = ask.member === '' ? `${ask.instance ?? who.client}-${freshUuid(this.#context.random)}` : ask.member;
     if (ask.member === '' && ask.instance === undefined && ask.twoSteps) {
@@ -61,7 +56,7 @@ export class MixedGroupCalls {
     return null;
   }
 
-  sync(incoming: Incoming<SyncGroupRequest>, group: Group): void {
+  sync(incoming: Incoming<RequestOf<'syncGroup'>>, group: Group): void {
     const synced = syncMixedGroup(group, this.#state.topics, incoming.ask);
     if (!synced.ok) {
       this.#log.refuse(incoming, synced.fault);
@@ -76,7 +71,7 @@ export class MixedGroupCalls {
   }
 
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
-  keepAlive(incoming: Incoming<KeepAliveRequest>, group: Group): void {
+  keepAlive(incoming: Incoming<RequestOf<'keepAlive'>>, group: Group): void {
     const kept = heartbeatMixedGroup(group, incoming.ask);
     const classicMember = group.members.get(incoming.ask.member);
     if (kept.ok && classicMember !== undefined) touch(this.#state.groups, group.name, classicMember, this.#state.now);
@@ -86,7 +81,7 @@ export class MixedGroupCalls {
   }
 
   /** Handles LeaveGroup from a classic member, or from an administrator removing members of either protocol. */
-  leave(incoming: Incoming<LeaveGroupRequest>): void {
+  leave(incoming: Incoming<RequestOf<'leaveGroup'>>): void {
     const { groups, topics } = this.#state;
     const { group: name, members } = incoming.ask;
     const left = members.map((named) => {

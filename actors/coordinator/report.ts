@@ -14,18 +14,18 @@ import { fromTopicPartitions, type PartitionKey, partitionKey } from '../../src/
 import type { Lag } from '../../src/model/group.ts';
 import { id } from '../../src/model/ids.ts';
 import { isStateTopic } from '../../src/model/mirror/link.ts';
-import type { DescribeGroupReply, DescribeGroupRequest } from '../../src/requests/groups.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
 export interface GroupDescription {
   readonly questions: readonly PartitionQuery[];
   /** @param now Unix time in ms. */
-  reply(responses: QueryResponses, now: number): DescribeGroupReply;
+  reply(responses: QueryResponses, now: number): ReplyOf<'describeGroup'>;
 }
 
-type Popped = NonNullable<DescribeGroupRequest['popped']>;
-type Row = Omit<DescribeGroupReply['partitions'][number], 'begin' | 'end' | 'lag'>;
+type Popped = NonNullable<RequestOf<'describeGroup'>['popped']>;
+type Row = Omit<ReplyOf<'describeGroup'>['partitions'][number], 'begin' | 'end' | 'lag'>;
 
 /** Captures the group's state immediately; `reply` adds the partitions' responses later. */
 export function describeGroup(
@@ -58,7 +58,7 @@ export function describeGroup(
     const offset = id<never>(Math.max(0, committed));
     queries.push({ partition: partitionId, ask: { type: 'measure', offset } });
   }
-  const reply = (responses: QueryResponses, now: number): DescribeGroupReply => ({
+  const reply = (responses: QueryResponses, now: number): ReplyOf<'describeGroup'> => ({
     ...head,
     partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, responses[index] ?? null, now) })),
   });
@@ -79,7 +79,7 @@ function present(
   group: Group,
   classicGroup: ClassicGroup | undefined,
   topics: GroupTopics,
-): Pick<DescribeGroupReply, 'state' | 'epoch' | 'assignor' | 'members'> {
+): Pick<ReplyOf<'describeGroup'>, 'state' | 'epoch' | 'assignor' | 'members'> {
   if (classicGroup === undefined || classicGroup.members.size === 0)
     return { state: stateOf(group), epoch: group.epoch, assignor: group.assignor, members: membersOf(group) };
   const { phase: state, generation: epoch, protocol: assignor } = classicGroup;

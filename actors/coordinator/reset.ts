@@ -6,16 +6,16 @@ import { partitionKey } from '../../src/core/group/partition-sets.ts';
 import type { CommittedEntry, GroupRecord } from '../../src/core/group/record.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
-import type { ResetGroupReply, ResetGroupRequest } from '../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
-type TopicPartition = ResetGroupRequest['places'][number];
+type TopicPartition = RequestOf<'resetGroup'>['places'][number];
 
 export interface ResetDecision {
   /** Null if no offset could be resolved. */
   readonly record: GroupRecord | null;
-  readonly parts: ResetGroupReply['parts'];
+  readonly parts: ReplyOf<'resetGroup'>['parts'];
 }
 
 export interface GroupReset {

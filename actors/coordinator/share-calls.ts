@@ -4,7 +4,7 @@ import { assignmentOf, ShareGroups } from '../../src/core/group/share-groups.ts'
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { definitionOf, SHARE_DEFAULTS } from '../../src/model/named-queue.ts';
-import type { ShareGroupReply, ShareGroupRequest } from '../../src/requests/named-queues.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { CoordinatorState } from './parts.ts';
 
 export class ShareCalls {
@@ -22,7 +22,11 @@ export class ShareCalls {
     this.#members.expire(now);
   }
 
-  serve(ask: ShareGroupRequest, who: ClientInfo, now: number): Result<ShareGroupReply> {
+  serve(
+    ask: RequestOf<'shareHeartbeat' | 'describeShareGroup'>,
+    who: ClientInfo,
+    now: number,
+  ): Result<ReplyOf<'shareHeartbeat' | 'describeShareGroup'>> {
     const { groups, topics } = this.#state;
     const { kind, share } = definitionOf(this.#metadata.documents, ask.group);
     this.#members.expire(now);

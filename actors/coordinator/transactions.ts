@@ -6,13 +6,14 @@ import type { Context } from '../../runtime/actor.ts';
 import { commitInTransaction, settleOffsets } from '../../src/core/group/offsets/pending-commits.ts';
 import { CommitConnectionGuards } from '../../src/core/transaction/connection-guards.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import type { CommitInTransactionRequest, SettleOffsetsRequest } from '../../src/requests/groups.ts';
+import type { SettleOffsetsRequest } from '../../src/requests/calls/groups.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { Verifications } from '../partition/write/verifications.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
 import type { GroupLog } from './log.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
 
-type Commit = Incoming<CommitInTransactionRequest>;
+type Commit = Incoming<RequestOf<'commitInTransaction'>>;
 
 export class GroupTransactions {
   readonly #context: Context<never>;

@@ -14,9 +14,9 @@ import {
   PROGRESS_NOTICES,
   STOP_NOTICE,
   TOPICS_BY_ID,
-} from '../../src/protocols/native/calls/hello.ts';
+} from '../../src/protocols/native/hello.ts';
 import { type About, NativeSession } from '../../src/protocols/native/session.ts';
-import { RACK_READS } from '../../src/requests/cluster.ts';
+import { RACK_READS } from '../../src/requests/calls/cluster.ts';
 import { nodeRoutesOf } from '../requests/cluster.ts';
 import type { ListenerInit, SessionFactory } from './listener.ts';
 

@@ -3,7 +3,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 
 /** To the node that leads the partition → `searched` or `refused`. */
 export interface Search {
@@ -11,7 +11,7 @@ export interface Search {
   readonly request: number;
   readonly log: PartitionId;
   readonly indexed: boolean;
-  readonly ask: FindMessagesRequest;
+  readonly ask: RequestOf<'findMessages'>;
 }
 
 /** From a local replica, after its log has changed. No reply. */
@@ -26,7 +26,7 @@ export interface UpdateIndex {
 export type LookupRequest = Search | UpdateIndex;
 
 export type LookupResponse =
-  | { readonly type: 'searched'; readonly request: number; readonly reply: FindMessagesReply }
+  | { readonly type: 'searched'; readonly request: number; readonly reply: ReplyOf<'findMessages'> }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
 /** Each updates one index at a time, so this bounds the memory that indexing takes on a node. */

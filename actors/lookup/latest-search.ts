@@ -6,7 +6,7 @@ import { hashKey } from '../../src/model/key-hash.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
 import { headerText, PROPERTY } from '../../src/model/properties.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import { beginAfter, findHits, type Hits } from './hits.ts';
 import type { LocalReplica } from './local-replica.ts';
@@ -42,7 +42,7 @@ function spanOfHits(all: readonly Hits[], base: number, next: number): [from: nu
 
 export class LatestSearch {
   readonly #replica: LocalReplica;
-  readonly #ask: FindMessagesRequest;
+  readonly #ask: RequestOf<'findMessages'>;
   readonly #search: HitSearch;
   /** The reply covers these. The list is cut short when that would get too large. */
   readonly #wanted: Wanted[];
@@ -50,7 +50,7 @@ export class LatestSearch {
   /** Each hit is a record, and none stands for its whole batch. */
   #isExact = false;
 
-  constructor(search: HitSearch, ask: FindMessagesRequest) {
+  constructor(search: HitSearch, ask: RequestOf<'findMessages'>) {
     const encoder = new TextEncoder();
     this.#replica = search.replica;
     this.#ask = ask;
@@ -63,7 +63,7 @@ export class LatestSearch {
     }));
   }
 
-  *run(): Task<FindMessagesReply> {
+  *run(): Task<ReplyOf<'findMessages'>> {
     const { call, topic, partition } = this.#ask;
     const bounds = yield* this.#replica.bounds();
     const { begin } = bounds;

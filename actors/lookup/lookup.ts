@@ -8,7 +8,7 @@ import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
 import type { Crc32c } from '../../src/model/crc.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { FindMessagesReply } from '../../src/requests/lookup.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { catching, runTask, type Task } from '../messaging/task.ts';
 import type { WithServices } from '../requests/request-context.ts';
@@ -101,7 +101,7 @@ class Lookup implements Actor {
     });
   }
 
-  #respond({ from, request }: Incoming, reply: Result<FindMessagesReply>): void {
+  #respond({ from, request }: Incoming, reply: Result<ReplyOf<'findMessages'>>): void {
     this.#context.reply<LookupResponse>(
       from,
       reply.ok ? { type: 'searched', request, reply: reply.value } : { type: 'refused', request, fault: reply.fault },

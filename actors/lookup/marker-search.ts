@@ -3,7 +3,7 @@
 import { isMarker, MARKER_KEY } from '../../src/core/log/search/key-entries.ts';
 import { readBaseOffset } from '../../src/model/batch.ts';
 import { id } from '../../src/model/ids.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import { findHits, type Hits } from './hits.ts';
 import type { CachedIndex } from './index-cache.ts';
@@ -11,8 +11,8 @@ import type { HitSearch } from './probe.ts';
 
 export function* findMarkers(
   search: HitSearch,
-  { call, offset, countMax }: FindMessagesRequest,
-): Task<FindMessagesReply> {
+  { call, offset, countMax }: RequestOf<'findMessages'>,
+): Task<ReplyOf<'findMessages'>> {
   const { replica, cache } = search;
   const wanted: Hits = { hash: MARKER_KEY, hits: [] };
   const bounds = yield* replica.bounds();

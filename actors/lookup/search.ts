@@ -6,7 +6,7 @@ import { partitionPoint } from '../../src/model/collections.ts';
 import { id, type Offset, type Timestamp } from '../../src/model/ids.ts';
 import { hashKey } from '../../src/model/key-hash.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../src/requests/lookup.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import type { LogBounds } from '../partition/contract.ts';
 import { withUnindexed } from './hits.ts';
@@ -27,7 +27,7 @@ const encoder = new TextEncoder();
 
 export class PartitionSearch {
   readonly #search: HitSearch;
-  readonly #ask: FindMessagesRequest;
+  readonly #ask: RequestOf<'findMessages'>;
   readonly #matches: Match[] = [];
   #bytes = 0;
   #reads = 0;
@@ -35,12 +35,12 @@ export class PartitionSearch {
   /** Every match below this offset has been collected. */
   #position = 0;
 
-  constructor(search: HitSearch, ask: FindMessagesRequest) {
+  constructor(search: HitSearch, ask: RequestOf<'findMessages'>) {
     this.#search = search;
     this.#ask = ask;
   }
 
-  *run(): Task<FindMessagesReply> {
+  *run(): Task<ReplyOf<'findMessages'>> {
     const { call, topic, partition, offset, since, messageId, key } = this.#ask;
     const { replica } = this.#search;
     const bounds = yield* replica.bounds();

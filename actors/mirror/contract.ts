@@ -5,7 +5,7 @@ import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { MirrorProblem } from '../../src/model/mirror/reports.ts';
 import type { Principal } from '../../src/model/principal.ts';
 import type { RestoredOffsets, RestoredState } from '../../src/model/restored-topics.ts';
-import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 
 /** The `mirrors` actor is active on the node that leads this internal partition. */
 export const MIRRORS_HOME = id<PartitionId>(1);
@@ -19,7 +19,7 @@ export type MirrorsRequest =
   | {
       readonly type: 'mirror';
       readonly request: number;
-      readonly ask: MirrorRequest;
+      readonly ask: RequestOf<'mirror'>;
       readonly runAs?: Principal | undefined;
     }
   /** Puts the consumers of a backup's topics in place. → `mirrored`, with a `job` if it takes long, or `refused` */
@@ -30,7 +30,7 @@ export type MirrorsRequest =
   | { readonly type: 'fetchProblems'; readonly mirror: string; readonly problems: readonly MirrorProblem[] };
 
 export type MirrorsResponse =
-  | { readonly type: 'mirrored'; readonly request: number; readonly reply: MirrorReply }
+  | { readonly type: 'mirrored'; readonly request: number; readonly reply: ReplyOf<'mirror'> }
   | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
 
 export type CheckResponse =

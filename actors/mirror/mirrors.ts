@@ -18,7 +18,7 @@ import {
   parseMirrorOptions,
 } from '../../src/model/mirror/spec.ts';
 import type { Principal } from '../../src/model/principal.ts';
-import type { MirrorReply, MirrorRequest } from '../../src/requests/mirrors.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { runTask, type Task } from '../messaging/task.ts';
 import { type CheckResponse, MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';
 import { attempt, MirrorError, MirrorHost, type MirrorInit, type MirrorTools, refusal } from './host.ts';
@@ -72,7 +72,7 @@ class Mirrors implements Actor {
     else this.#host.receive(received);
   }
 
-  #respond(to: Address, request: number, task: Task<MirrorReply>): void {
+  #respond(to: Address, request: number, task: Task<ReplyOf<'mirror'>>): void {
     runTask(attempt(task), (reply) => {
       const response: MirrorsResponse =
         reply instanceof MirrorError
@@ -82,7 +82,7 @@ class Mirrors implements Actor {
     });
   }
 
-  *#restore({ backup, step }: MirrorsRequest & { type: 'restore' }): Task<MirrorReply> {
+  *#restore({ backup, step }: MirrorsRequest & { type: 'restore' }): Task<ReplyOf<'mirror'>> {
     yield* this.#awaitLeadership();
     return yield* this.#runs.start(() => this.#restores.run(backup, step));
   }
@@ -150,7 +150,10 @@ class Mirrors implements Actor {
     return sync;
   }
 
-  *#serve({ action, name, options: json, job = '' }: MirrorRequest, runAs: Principal | undefined): Task<MirrorReply> {
+  *#serve(
+    { action, name, options: json, job = '' }: RequestOf<'mirror'>,
+    runAs: Principal | undefined,
+  ): Task<ReplyOf<'mirror'>> {
     const host = this.#host;
     if (action === 'wait') return yield* this.#runs.wait(job);
     const options = parseMirrorOptions(action, json);
@@ -158,7 +161,7 @@ class Mirrors implements Actor {
     if (invalid !== null) throw new MirrorError(invalid);
     yield* this.#awaitLeadership();
     const command = { action, options: options.ok && options.value } as Command;
-    const reply = (result: unknown): MirrorReply => ({ call: 'mirror', result: JSON.stringify(result) });
+    const reply = (result: unknown): ReplyOf<'mirror'> => ({ call: 'mirror', result: JSON.stringify(result) });
     if (action === 'status') return reply(yield* this.#status(name));
     if (action !== 'list') return yield* this.#runs.start((started) => this.#run(started, name, command, runAs));
     this.#reconcile();

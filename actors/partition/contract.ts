@@ -17,7 +17,7 @@ import type { TopicSequence } from '../../src/model/message.ts';
 import type { Principal } from '../../src/model/principal.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../src/model/queue.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
-import type { ProducerReport } from '../../src/requests/transactions.ts';
+import type { ProducerReport } from '../../src/requests/calls/transactions.ts';
 
 /** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
 interface Isolation {

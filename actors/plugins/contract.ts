@@ -7,7 +7,7 @@ import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/mode
 import type { Sample } from '../../src/model/metrics.ts';
 import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/plugins.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { ActorStatus } from '../../src/requests/cluster.ts';
+import type { ActorStatus } from '../../src/requests/calls/cluster.ts';
 
 /** How long single messages wait for a busy interceptor. The plugin's own deadline ends the wait for one that is stuck. */
 export const INTERCEPT_MS_MAX = 600_000;

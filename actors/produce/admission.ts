@@ -23,7 +23,7 @@ import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { type Principal, withoutExpiry } from '../../src/model/principal.ts';
 import type { AuditResult } from '../../src/model/timestamp-audit.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import { PRODUCE_RIGHTS } from '../../src/requests/rights.ts';
+import { PRODUCE_RIGHTS } from '../../src/requests/calls/produce.ts';
 import type { InterceptCall } from '../plugins/contract.ts';
 import { awaitsMqttStart, withMqttStarted } from '../requests/mqtt-start.ts';
 import type { PoolCalls } from '../requests/pool-calls.ts';

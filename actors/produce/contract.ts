@@ -4,7 +4,8 @@ import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import type { Acks, ProduceReply, ProduceRequest, RefusedReply, TopicKey } from '../../src/requests/request.ts';
+import type { Acks, ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/calls/produce.ts';
+import type { RefusedReply } from '../../src/requests/request.ts';
 import type { ProduceSource } from './source.ts';
 
 /** From an actor on the same shard → `produced`, once every batch is committed or has failed. */

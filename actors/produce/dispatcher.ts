@@ -10,7 +10,7 @@ import { readRecordCount } from '../../src/model/batch.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId } from '../../src/model/ids.ts';
 import { NumberMap } from '../../src/model/number-map.ts';
-import type { Acks, ProduceRequest } from '../../src/requests/request.ts';
+import type { Acks, ProduceRequest } from '../../src/requests/calls/produce.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';

@@ -3,7 +3,7 @@
 import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import type { Acks } from '../../src/requests/request.ts';
+import type { Acks } from '../../src/requests/calls/produce.ts';
 import type { Relay, Relayed, RelayedRow, RelayRow } from './contract.ts';
 import type { Append, Dispatcher, Route } from './dispatcher.ts';
 

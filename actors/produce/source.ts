@@ -6,7 +6,7 @@ import { NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/b
 import type { PartitionId } from '../../src/model/ids.ts';
 import { BROKER_ORIGIN, type RecordOrigin } from '../../src/model/plugins.ts';
 import { TimestampAudit } from '../../src/model/timestamp-audit.ts';
-import type { TopicKey } from '../../src/requests/request.ts';
+import type { TopicKey } from '../../src/requests/calls/produce.ts';
 import { SequenceGaps } from './sequence-gaps.ts';
 
 /**

@@ -7,7 +7,7 @@ import { id, type Offset, type PartitionId, type PartitionIndex, type Timestamp 
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
 import type { RequestMemory } from '../../src/model/request-memory.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { Acks, ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/request.ts';
+import type { Acks, ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/calls/produce.ts';
 import type { Produce, Produced } from './contract.ts';
 import type { Append, Route } from './dispatcher.ts';
 

@@ -1,4 +1,4 @@
-/** Handles the requests of src/requests/queues.ts. */
+/** Handles the requests of src/requests/calls/queues.ts. */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
@@ -17,7 +17,12 @@ import { isIntegerIn } from '../../src/model/queue-settings.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
-import type { QueueDeclaration, QueueReply, QueueRequest, SingleQueueRequest } from '../../src/requests/queues.ts';
+import type {
+  QueueDeclaration,
+  QueueReply,
+  QueueRequest,
+  SingleQueueRequest,
+} from '../../src/requests/calls/queues.ts';
 import { gather } from '../messaging/gather.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { queueBacklogs } from './backlogs.ts';

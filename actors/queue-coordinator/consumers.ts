@@ -12,7 +12,8 @@ import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { Delivery, MessageLease } from '../../src/model/queue.ts';
-import type { AcquireReply, AcquireRequest, QueueReply } from '../../src/requests/queues.ts';
+import type { QueueReply } from '../../src/requests/calls/queues.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Recheck } from './rights.ts';
 import type { Commits } from './roles.ts';
 import { type WorkerConnection, Workers } from './workers.ts';
@@ -109,10 +110,10 @@ export class Consumers {
     this.#engine = engine;
   }
 
-  acquire(queue: Queue, request: AcquireRequest, { from, respond, origin, recheck }: Caller): void {
+  acquire(queue: Queue, request: RequestOf<'acquire'>, { from, respond, origin, recheck }: Caller): void {
     const engine = this.#engine;
     const { messagesMax, bytesMax, waitMs, raw = false, owner = '', leaseMs = queue.settings.leaseMs } = request;
-    const empty: AcquireReply = { call: 'acquire', messages: [], batches: [], leases: [], leaseMs };
+    const empty: ReplyOf<'acquire'> = { call: 'acquire', messages: [], batches: [], leases: [], leaseMs };
     if (request.resumes) {
       this.cancelAcquires(queue, owner);
       this.withholdUnsent(queue, owner);
@@ -126,7 +127,7 @@ export class Consumers {
     this.workers.asked(queue, sender, engine.now + waitMs);
     let open = true;
     let waited = waitMs === 0;
-    const respondWhenCommitted = (reply: AcquireReply): void => {
+    const respondWhenCommitted = (reply: ReplyOf<'acquire'>): void => {
       assert(!queue.window.hasChanges || engine.state.changedQueues.has(queue), 'the commit must include the leases');
       const unsent = { queue, owner, leases: reply.leases };
       this.#unsent.add(unsent);
@@ -137,7 +138,7 @@ export class Consumers {
         respond(denied ?? (this.#unsent.delete(unsent) ? reply : empty));
       });
     };
-    const close = (reply: AcquireReply | Fault): void => {
+    const close = (reply: ReplyOf<'acquire'> | Fault): void => {
       if (!open) return;
       open = false;
       timer.cancel();

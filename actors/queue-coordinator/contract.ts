@@ -12,7 +12,7 @@ import type { Holder } from '../../src/model/holders.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { PartitionQueueRef, QueueRef, QueueSettings } from '../../src/model/queue.ts';
-import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 
 /** Request number of a sender that wants no reply. */

@@ -13,7 +13,7 @@ import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { type EmitMetric, queueSamples } from '../../src/model/metrics.ts';
-import type { QueueReply } from '../../src/requests/queues.ts';
+import type { QueueReply } from '../../src/requests/calls/queues.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { markInUse } from '../delivery/in-use.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';

@@ -11,45 +11,17 @@ import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { ROCKETMQ_RETRY_PREFIX } from '../../src/model/named-queue.ts';
-import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/queues.ts';
+import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/calls/queues.ts';
+import { rulesOf } from '../../src/requests/request.ts';
 import { denyRead } from '../requests/request-guard.ts';
 import type { QueueCoordinatorRequest } from './contract.ts';
 import type { Moves, Queues, StateWriter } from './roles.ts';
-
-/**
- * The action on the queue's group that the coordinator checks, along with the read right on the queue's topics. Null is for
- * calls that neither reveal, move nor discard messages, or that complete a change of a definition that is already logged.
- */
-export const QUEUE_RIGHTS: Readonly<Record<SingleQueueRequest['call'], 'read' | 'delete' | null>> = {
-  acquire: 'read',
-  settle: 'read',
-  peekQueue: 'read',
-  browseQueue: 'read',
-  changeMessage: 'read',
-  findJobs: 'read',
-  countJobs: 'read',
-  awaitJobs: 'read',
-  removeMessages: 'read',
-  unparkQueue: 'read',
-  resetQueue: 'read',
-  purgeQueue: 'delete',
-  declareQueue: null,
-  describeQueue: null,
-  deleteQueue: null,
-  bind: null,
-  unbind: null,
-  enqueue: null,
-  addJobs: null,
-  confirmJobs: null,
-  cancelAcquire: null,
-  releaseLeases: null,
-};
 
 /** A receiver that has lost the right must still hand its messages back. */
 const actionOf = (request: SingleQueueRequest): Right['action'] | null =>
   request.call === 'settle' && request.settlements.every(({ action }) => action === 'release')
     ? null
-    : QUEUE_RIGHTS[request.call];
+    : (rulesOf(request).coordinatorNeeds ?? null);
 
 /** Returns the reason if a request has lost its rights since its sender checked them. */
 export type Recheck = () => Fault | null;

@@ -2,7 +2,7 @@
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { Settlement } from '../../src/model/queue.ts';
-import type { SettleReply, SettleRequest } from '../../src/requests/queues.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { removeMessages } from './browsing.ts';
 import { boundOwner, type Caller } from './consumers.ts';
 import type { Moves } from './roles.ts';
@@ -10,7 +10,7 @@ import type { Moves } from './roles.ts';
 export function settle(
   engine: Moves,
   queue: Queue,
-  { settlements, owner, moveTo }: SettleRequest,
+  { settlements, owner, moveTo }: RequestOf<'settle'>,
   { from, respond, commit, principal, recheck }: Caller,
 ): void {
   const refusal = settlements.some(({ report }) => report !== undefined) ? checkReports(engine, queue) : null;
@@ -68,7 +68,7 @@ function settleWithReport(
   queue: Queue,
   settlement: Settlement,
   holder: string | undefined,
-): SettleReply['outcomes'][number] {
+): ReplyOf<'settle'>['outcomes'][number] {
   const { report, first, action } = settlement;
   const slot = report && queue.window.get(first);
   const attempt = slot?.deliveries ?? 0;

@@ -4,7 +4,8 @@ import { JOB_ATTEMPTS_MAX, REPORT_BYTES_MAX, REPORTS_BYTES_MAX } from '../../src
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { isIntegerIn, LEASE_MS_MAX, UNACKED_MAX } from '../../src/model/queue-settings.ts';
 import { checkName, isInternal } from '../../src/model/topic.ts';
-import type { SettleRequest, SingleQueueRequest } from '../../src/requests/queues.ts';
+import type { SingleQueueRequest } from '../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 
 const NAME_CHARS_MAX = 1_000;
 
@@ -20,7 +21,7 @@ function checkTarget(moveTo: string | undefined): Fault | null {
   return isInternal(moveTo) ? fault('TOPIC_INTERNAL', `topic name ${moveTo} is reserved for internal use`) : null;
 }
 
-function checkSettle({ settlements, owner, moveTo }: SettleRequest): Fault | null {
+function checkSettle({ settlements, owner, moveTo }: RequestOf<'settle'>): Fault | null {
   let messages = 0;
   let reportBytes = 0;
   for (const { first, last, delayMs, leaseId, report, stallsMax } of settlements) {

@@ -8,9 +8,9 @@ import { findApp } from '../../src/model/app.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { nestsTooDeep } from '../../src/model/json.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
-import { managementAction, vhostRecord } from '../../src/protocols/native/calls/amqp.ts';
-import { type Shape, ValidationContext } from '../../src/protocols/native/shape.ts';
-import type { AmqpRequest } from '../../src/requests/amqp.ts';
+import { managementAction, vhostRecord } from '../../src/requests/calls/amqp.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
+import { type Shape, ValidationContext } from '../../src/requests/shapes/shape.ts';
 import { AMQP_EXTENSION } from '../amqp/contract.ts';
 import { askCoordinator, commandResult } from './ask-queue-coordinator.ts';
 import { updateDocument } from './named-queues/parts.ts';
@@ -64,7 +64,7 @@ function listing(context: RequestContext, options: AmqpOptions): VhostListing {
 function checkDocument(
   { metadata }: RequestContext,
   options: AmqpOptions,
-  { name: key, json }: AmqpRequest,
+  { name: key, json }: RequestOf<'amqp'>,
   value: unknown,
 ): Result<unknown> {
   if (json.length > DOCUMENT_CHARS_MAX)
@@ -83,7 +83,7 @@ function checkDocument(
     : failed('INVALID_REQUEST', `there may be ${VHOSTS_MAX} virtual hosts`);
 }
 
-export function amqpCall(context: RequestContext, request: AmqpRequest, done: Done): void {
+export function amqpCall(context: RequestContext, request: RequestOf<'amqp'>, done: Done): void {
   const { action, name } = request;
   const options = context.amqp;
   const given = parse(request.json);

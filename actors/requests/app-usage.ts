@@ -4,7 +4,7 @@ import { type AppUsage, reachesLimit, type TopicSizes } from '../../src/model/ap
 import type { Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { CountScheduledReply } from '../../src/requests/scheduling.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
 import type { PartitionRequest, PartitionResponse, Reclaim } from '../partition/contract.ts';
@@ -169,7 +169,7 @@ function askSizes(
   const { actor, metadata, topics } = context;
   if (owner === undefined && SCHEDULERS.includes(log)) {
     const counted = (reply: Result<unknown>): void =>
-      then(reply.ok ? ((reply.value as CountScheduledReply).sizes ?? []) : null);
+      then(reply.ok ? ((reply.value as ReplyOf<'countScheduled'>).sizes ?? []) : null);
     askScheduler(context, log, { call: 'countScheduled', sizes: true }, counted, deadline);
   } else if (owner === undefined) {
     const counted = (reply: Result<unknown>): void =>

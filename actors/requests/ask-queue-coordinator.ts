@@ -4,7 +4,7 @@ import type { Principal } from '../../src/model/access.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { QueueReport } from '../../src/model/queue.ts';
-import type { QueueReply, QueueRequest } from '../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';

@@ -11,7 +11,7 @@ import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import { adoptionOf } from '../../src/model/mirror/state.ts';
-import type { Cut, LogId } from '../../src/requests/backups.ts';
+import type { Cut, LogId } from '../../src/requests/calls/backups.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';

@@ -19,17 +19,14 @@ import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import { isRestoreLink } from '../../src/model/mirror/link.ts';
 import { matchesTopic } from '../../src/model/plugins.ts';
-import type {
-  AppendAtRequest,
-  BackupRequest,
-  BackupsReply,
-  BackupsRequest,
-  LogId,
-  ReadLogRequest,
-  RestoreNeeds,
-  RestoreRequest,
-} from '../../src/requests/backups.ts';
-import { CONSUMER_ACTIONS } from '../../src/requests/backups.ts';
+import {
+  type BackupsReply,
+  type BackupsRequest,
+  CONSUMER_ACTIONS,
+  type LogId,
+  type RestoreNeeds,
+} from '../../src/requests/calls/backups.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { ask, runTask, type Task } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
@@ -91,7 +88,7 @@ export function* writePins(context: RequestContext, writes: DocumentWrite[], dea
   return written.ok ? ok(written.value.version) : written;
 }
 
-function* backup(context: RequestContext, { action, id }: BackupRequest): Handler {
+function* backup(context: RequestContext, { action, id }: RequestOf<'backup'>): Handler {
   const key = pinKey(id);
   const pin = (): DocumentWrite => ({ key, json: String(Math.floor(context.now()) + PIN_MS) });
   const isOver = action === 'end' || action === 'succeeded';
@@ -117,7 +114,7 @@ function checkBegin(context: RequestContext): Fault | null {
   return fault('INVALID_REQUEST', `${BACKUPS_MAX} backups are running or were killed within ${PIN_MS / 1_000} s`);
 }
 
-function* readLog(context: RequestContext, asked: ReadLogRequest): Handler {
+function* readLog(context: RequestContext, asked: RequestOf<'readLog'>): Handler {
   const { offset, bytesMax } = asked;
   const refusal = checkPin(context, asked.id) ?? checkLog(context, asked);
   if (refusal !== null) return { ok: false, fault: refusal };
@@ -151,12 +148,12 @@ function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax:
   );
 }
 
-function recordsOf({ bytes }: RestoreRequest): Result<unknown[]> {
+function recordsOf({ bytes }: RequestOf<'restore'>): Result<unknown[]> {
   const records = tryParseJson(new TextDecoder().decode(bytes));
   return Array.isArray(records) ? ok(records) : failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
 }
 
-function stepOf(asked: RestoreRequest): Result<RestoreStep> {
+function stepOf(asked: RequestOf<'restore'>): Result<RestoreStep> {
   const { action, id, needs } = asked;
   if (action === 'check' || action === 'begin')
     return needs ? ok({ action: 'begin', id, keyIds: needs.keyIds }) : failed('INVALID_REQUEST', 'needs is missing');
@@ -185,9 +182,9 @@ function checkInterceptors({ plugins }: RequestContext, record: unknown): Fault 
   };
 }
 
-const isOfConsumers = ({ action }: RestoreRequest): boolean => CONSUMER_ACTIONS.some((one) => one === action);
+const isOfConsumers = ({ action }: RequestOf<'restore'>): boolean => CONSUMER_ACTIONS.some((one) => one === action);
 
-function* restore(context: RequestContext, asked: RestoreRequest): Handler {
+function* restore(context: RequestContext, asked: RequestOf<'restore'>): Handler {
   const { batchBytesMax = BATCH_BYTES_MAX, keyIds = [] } = context.facts;
   const refusal = asked.needs && checkNeeds(context, asked.needs, batchBytesMax);
   if (refusal) return { ok: false, fault: refusal };
@@ -215,7 +212,7 @@ function* restore(context: RequestContext, asked: RestoreRequest): Handler {
   });
 }
 
-function* appendAt(context: RequestContext, asked: AppendAtRequest): Handler {
+function* appendAt(context: RequestContext, asked: RequestOf<'appendAt'>): Handler {
   const { start, end, bytes, begin } = asked;
   const isWhole = isRestoring(context.metadata.documents);
   const link = context.metadata.topic(asked.topic)?.mirror;

@@ -10,19 +10,7 @@ import { isStateTopic } from '../../src/model/mirror/link.ts';
 import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { picked } from '../../src/model/topic-defaults.ts';
-import type {
-  AlterDefaultsRequest,
-  AlterTopicRequest,
-  CreateTopicRequest,
-  DefaultsRequest,
-  DeleteTopicRequest,
-  Reply,
-  ResolveReply,
-  ResolveRequest,
-  TopicChange,
-  TopicsRequest,
-} from '../../src/requests/request.ts';
-import { RIGHTS } from '../../src/requests/rights.ts';
+import { type Reply, type ReplyOf, type RequestOf, rulesOf } from '../../src/requests/request.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
@@ -42,16 +30,16 @@ import { denyAfterWait } from './request-guard.ts';
 import { changeSettings } from './retention-changes.ts';
 import { keepingOf } from './undo/topics.ts';
 
-type ChangeRequest = CreateTopicRequest | AlterTopicRequest | DeleteTopicRequest;
+type ChangeRequest = RequestOf<'createTopic'> | RequestOf<'alterTopic'> | RequestOf<'deleteTopic'>;
 
 /** How long a new mapping waits for partitions that have no leader. */
 const ENDS_MS_MAX = 15_000;
 const ENDS_RETRY_MS = 100;
 
-export function resolve(context: RequestContext, request: ResolveRequest, done: Done): void {
+export function resolve(context: RequestContext, request: RequestOf<'resolve'>, done: Done): void {
   const { names, ids = [], create, internal } = request;
   const asked = [...names, ...ids];
-  const settle = gather<ResolveReply['topics'][number]>(asked.length, (topics) =>
+  const settle = gather<ReplyOf<'resolve'>['topics'][number]>(asked.length, (topics) =>
     done({ call: 'resolve', topics }, NO_HOLDS),
   );
   asked.forEach((topic, index) => {
@@ -69,7 +57,7 @@ export function resolve(context: RequestContext, request: ResolveRequest, done: 
   });
 }
 
-export function topics(context: RequestContext, { ids }: TopicsRequest, done: Done): void {
+export function topics(context: RequestContext, { ids }: RequestOf<'topics'>, done: Done): void {
   context.topics.list((found) => {
     if (found.ok) done({ call: 'topics', topics: found.value.filter(({ name }) => !isStateTopic(name)) }, NO_HOLDS);
     else refuse(done, found.fault);
@@ -95,12 +83,12 @@ export function changeTopic(context: RequestContext, request: ChangeRequest, don
     });
 }
 
-const namesMapping = (request: AlterTopicRequest): boolean =>
+const namesMapping = (request: RequestOf<'alterTopic'>): boolean =>
   ['mqttPrefix', 'amqpExchange', 'amqpVhost'].some((name) => name in settingsAfter({}, request));
 
 const settingsAfter = (
   before: Partial<TopicSettings> | undefined,
-  request: CreateTopicRequest | AlterTopicRequest,
+  request: RequestOf<'createTopic'> | RequestOf<'alterTopic'>,
 ): Partial<TopicSettings> => ({
   ...before,
   ...(request.call === 'alterTopic' && picked({}, request.byDefault ?? [])),
@@ -108,7 +96,7 @@ const settingsAfter = (
 });
 
 /** The mapping starts at the present end offsets, so it covers every record that is written after the response. */
-function addMapping(context: RequestContext, request: AlterTopicRequest, topic: Topic, respond: Done): void {
+function addMapping(context: RequestContext, request: RequestOf<'alterTopic'>, topic: Topic, respond: Done): void {
   const { security, actor } = context;
   const { length } = topic.partitions;
   const done = chargeInFlight(context, length, respond);
@@ -116,7 +104,7 @@ function addMapping(context: RequestContext, request: AlterTopicRequest, topic: 
   const deadline = context.monotonic() + ENDS_MS_MAX;
   const settle = gatherWhole<number>(length, done, (offsets) => {
     const principal = request.principal ?? context.principal?.();
-    const denied = security && principal && denyAfterWait(security, principal, RIGHTS.alterTopic.needs(request));
+    const denied = security && principal && denyAfterWait(security, principal, rulesOf(request).needs(request));
     if (denied) refuse(done, denied);
     else submit(context, request, done, { ends: { topic: topic.id, offsets } });
   });
@@ -147,7 +135,7 @@ function submit(
   done: Done,
   found?: { ends: TopicEnds } | { keep: Keeping },
 ): void {
-  const call: TopicChange = request.call;
+  const { call } = request;
   const users = request.call === 'deleteTopic' ? ok({}) : usersOf(context, request);
   if (!users.ok) {
     refuse(done, users.fault);
@@ -165,7 +153,7 @@ function submit(
 }
 
 /** Checks a new mapping, and returns the users that the topic records. */
-function usersOf(context: RequestContext, request: CreateTopicRequest | AlterTopicRequest): Result<object> {
+function usersOf(context: RequestContext, request: RequestOf<'createTopic'> | RequestOf<'alterTopic'>): Result<object> {
   const { security } = context;
   const principal = request.principal ?? context.principal?.();
   if (principal === undefined || !security.enabled) return ok({});
@@ -183,9 +171,9 @@ function changeOf(request: ChangeRequest): CatalogCall {
   const { call, principal: _, ...fields } = { principal: undefined, ...request };
   switch (request.call) {
     case 'createTopic':
-      return { ...(fields as Omit<CreateTopicRequest, 'call'>), type: 'create', onDemand: false };
+      return { ...(fields as Omit<RequestOf<'createTopic'>, 'call'>), type: 'create', onDemand: false };
     case 'alterTopic':
-      return { ...(fields as Omit<AlterTopicRequest, 'call'>), type: 'alter' };
+      return { ...(fields as Omit<RequestOf<'alterTopic'>, 'call'>), type: 'alter' };
     case 'deleteTopic':
       return { type: 'remove', name: request.name };
   }
@@ -198,7 +186,11 @@ export function producer(context: RequestContext, done: Done): void {
 }
 
 /** Reads or alters topic defaults. They are not cached, so every call goes to the catalog. */
-export function defaultsCall(context: RequestContext, asked: DefaultsRequest | AlterDefaultsRequest, done: Done): void {
+export function defaultsCall(
+  context: RequestContext,
+  asked: RequestOf<'defaults'> | RequestOf<'alterDefaults'>,
+  done: Done,
+): void {
   if (asked.call === 'defaults')
     askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
       done({ call: 'defaults', altered, throttles: listThrottles(context.metadata.documents, RATES) }, NO_HOLDS),

@@ -30,9 +30,9 @@ import type {
   NodeStatus,
   NodeTree,
   PartitionGroupStatus,
-  RoutesReply,
   ShardTree,
-} from '../../src/requests/cluster.ts';
+} from '../../src/requests/calls/cluster.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { type DescribeStaleness, membershipAddress, type Staleness } from '../cluster/contract.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
@@ -332,7 +332,7 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
       2 * reached < nodes.filter(({ alive }) => alive).length);
   const distinct = [...new Set(topics)];
   const inSyncOf = new Map<number, readonly number[]>();
-  const settle = gather<RoutesReply['topics']>(distinct.length, (found) =>
+  const settle = gather<ReplyOf<'routes'>['topics']>(distinct.length, (found) =>
     done(
       {
         call: 'routes',

@@ -11,9 +11,7 @@ import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
 import type { QueueReport } from '../../src/model/queue.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { DelegationsRequest } from '../../src/requests/delegations.ts';
-import type { ReplyOf } from '../../src/requests/request.ts';
-import type { CountScheduledReply } from '../../src/requests/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import { REVIEW_COMMAND } from '../queue-coordinator/contract.ts';
@@ -29,7 +27,7 @@ type Step = Task<Result<Findings | null>>;
 
 export function delegations(
   context: RequestContext,
-  { call, assign: user, ...selection }: DelegationsRequest,
+  { call, assign: user, ...selection }: RequestOf<'delegations'>,
   done: Done,
 ): void {
   const { security } = context;
@@ -79,7 +77,7 @@ function* actorSteps(context: RequestContext, review: ReviewQuery): Generator<St
   for (const log of SCHEDULERS)
     yield wait((next) =>
       askScheduler(context, log, { call: 'countScheduled', review }, (reply) =>
-        next(reply.ok ? ok((reply.value as CountScheduledReply).findings ?? null) : reply),
+        next(reply.ok ? ok((reply.value as ReplyOf<'countScheduled'>).findings ?? null) : reply),
       ),
     );
 }

@@ -12,7 +12,7 @@ import { FETCH_SESSIONS_MAX, PARTITIONS_PER_REQUEST_MAX, UNSENT_BYTES_MAX } from
 import { NumberMap } from '../../src/model/number-map.ts';
 import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
-import type { FetchRequest } from '../../src/requests/request.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { FETCH_PARTITION_BYTES } from '../connection-costs.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
@@ -51,7 +51,7 @@ class OpenSession {
   rightsVersion: number | undefined = undefined;
   /** The version of the cluster's metadata at that time. */
   clusterVersion = 0;
-  /** See {@link FetchRequest.flushed}. */
+  /** See `fetch`. */
   flushed = false;
   /** A native client has named this node's rack. */
   isNearby = false;
@@ -93,7 +93,7 @@ export class Fetches {
     return this.#sessions.size === 0;
   }
 
-  start(request: FetchRequest, done: Done): void {
+  start(request: RequestOf<'fetch'>, done: Done): void {
     const session = this.#session(request, done);
     if (session === undefined) return;
     session.reservedBytes += request.add.length * FETCH_PARTITION_BYTES;
@@ -132,7 +132,7 @@ export class Fetches {
   }
 
   /** Finds or creates the session. Rejects the request and returns undefined on failure. */
-  #session(request: FetchRequest, done: Done): OpenSession | undefined {
+  #session(request: RequestOf<'fetch'>, done: Done): OpenSession | undefined {
     const session = this.#sessions.get(request.session);
     if (session === undefined && request.session !== 0) {
       refuse(done, fault('INVALID_REQUEST', `session: there is no session ${request.session}`));
@@ -166,7 +166,7 @@ export class Fetches {
     return opened;
   }
 
-  #reserveBudget({ add, session, filter = '' }: FetchRequest, done: Done): boolean {
+  #reserveBudget({ add, session, filter = '' }: RequestOf<'fetch'>, done: Done): boolean {
     const { memory, allowance } = this.#context;
     const bytes = add.length * FETCH_PARTITION_BYTES + (session === 0 ? filterBytes(filter) : 0);
     if (bytes === 0 || memory.take(bytes, allowance?.())) return true;

@@ -9,7 +9,7 @@ import {
   NO_GROUP_LIMITS,
 } from '../../src/model/group-limits.ts';
 import { groupLimitRefusal } from '../../src/model/ownership.ts';
-import type { LimitGroupRequest } from '../../src/requests/named-queues.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { documentStep, updateDocument } from './named-queues/parts.ts';
 import { allowanceOf, type Done, NO_HOLDS, type RequestContext } from './request-context.ts';
 
@@ -18,7 +18,7 @@ const placeOf = (group: string) => ({ namespace: GROUP_LIMIT_DOCUMENTS, key: gro
 /** @param listGroups answers a request for all groups. */
 export function limitGroup(
   context: RequestContext,
-  { call, group, ...change }: LimitGroupRequest,
+  { call, group, ...change }: RequestOf<'limitGroup'>,
   listGroups: (done: Done) => void,
   done: Done,
 ): void {

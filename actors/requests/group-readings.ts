@@ -2,8 +2,8 @@
 import { componentsOf } from '../../src/model/components.ts';
 import type { GroupSummary } from '../../src/model/group.ts';
 import { lagByTopic } from '../../src/requests/group-lag.ts';
-import type { DescribeGroupRequest } from '../../src/requests/groups.ts';
 import type { GroupReading } from '../../src/requests/monitoring.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { groupCall } from './groups.ts';
 import type { RequestContext } from './request-context.ts';
 import { listPopQueues } from './rocketmq-members.ts';
@@ -11,7 +11,7 @@ import { listPopQueues } from './rocketmq-members.ts';
 /** Measuring a group costs a request per partition. Groups with members come first. */
 const GROUPS_MAX = 2_000;
 
-type Popped = NonNullable<DescribeGroupRequest['popped']>[number];
+type Popped = NonNullable<RequestOf<'describeGroup'>['popped']>[number];
 
 /** Measures one group at a time, because each may have very many partitions. */
 export class GroupReadings {

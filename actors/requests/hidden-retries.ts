@@ -5,7 +5,7 @@ import {
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
 } from '../../src/model/named-queue.ts';
-import type { DescribeTopicReply } from '../../src/requests/request.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { askAllBriefly, queuesIn } from './ask-queue-coordinator.ts';
 import { groupCall } from './groups.ts';
 import { consumes } from './named-queues/parts.ts';
@@ -18,7 +18,7 @@ const failureTopicsOf = (name: string): string[] => [
   ROCKETMQ_DEAD_LETTER_PREFIX + name,
 ];
 
-export function addHiddenRetries(context: RequestContext, reply: DescribeTopicReply, done: Done): void {
+export function addHiddenRetries(context: RequestContext, reply: ReplyOf<'describeTopic'>, done: Done): void {
   const { metadata, security } = context;
   const { id } = reply.topic;
   const principal = context.principal?.();

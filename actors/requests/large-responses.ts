@@ -4,45 +4,7 @@
  * reading.
  */
 import { UNSENT_BYTES_MAX } from '../../src/model/limits.ts';
-import type { Request } from '../../src/requests/request.ts';
-import { type Done, FEW_PARTITIONS } from './request-context.ts';
-
-export function hasLargeResponse(request: Request): boolean {
-  switch (request.call) {
-    case 'topics':
-    case 'findMessages':
-    case 'backup':
-    case 'describeCluster':
-    case 'changeCluster':
-    case 'clusterTree':
-    case 'routes':
-    case 'describeTopic':
-    case 'dependents':
-    case 'previewDeleteTopics':
-    case 'previewAlterTopic':
-    case 'previewAlterSettings':
-    case 'groups':
-    case 'alteredGroups':
-    case 'describeGroup':
-    case 'transactions':
-      return true;
-    case 'undo':
-      return request.action === 'list' && request.id === undefined;
-    case 'resolve':
-      // A topic may have very many partitions.
-      return request.names.length + (request.ids?.length ?? 0) > 1;
-    case 'committed':
-      return request.places === undefined || request.places.length > FEW_PARTITIONS;
-    case 'offsets':
-    case 'deleteRecords':
-      return request.parts.length > FEW_PARTITIONS;
-    case 'describeProducers':
-    case 'markTransaction':
-      return request.places.length > FEW_PARTITIONS;
-    default:
-      return false;
-  }
-}
+import type { Done } from './request-context.ts';
 
 export class LargeResponses {
   readonly #unsentBytes: () => number;

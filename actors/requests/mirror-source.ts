@@ -33,8 +33,8 @@ import {
 import { matchesTopic, NO_HOOKS, pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
 import { RELOCATION_LOG } from '../../src/model/queue.ts';
 import { undoEntries, undoEntry } from '../../src/model/undo.ts';
-import type { LogId } from '../../src/requests/backups.ts';
-import type { MirrorSourceReply, MirrorSourceRequest } from '../../src/requests/mirrors.ts';
+import type { LogId } from '../../src/requests/calls/backups.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { actorsInUse } from '../delivery/in-use.ts';
 import { runTask, type Task } from '../messaging/task.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
@@ -48,15 +48,15 @@ const CUT_MS_MAX = 5_000;
 /** The longest that a cut can delay a coordinator, if a node fails meanwhile. */
 const HOLD_MS = 1_000;
 
-type Handler = Task<Result<Partial<MirrorSourceReply>>>;
+type Handler = Task<Result<Partial<ReplyOf<'mirrorSource'>>>>;
 
-export function mirrorSourceCall(context: RequestContext, request: MirrorSourceRequest, done: Done): void {
+export function mirrorSourceCall(context: RequestContext, request: RequestOf<'mirrorSource'>, done: Done): void {
   runTask(handle(context, request), (reply) =>
     reply.ok ? done({ call: 'mirrorSource', topics: [], ...reply.value }, NO_HOLDS) : refuse(done, reply.fault),
   );
 }
 
-function* handle(context: RequestContext, request: MirrorSourceRequest): Handler {
+function* handle(context: RequestContext, request: RequestOf<'mirrorSource'>): Handler {
   const { loaded, registered, documents } = context.metadata;
   if (!loaded || !registered) return failed('UNAVAILABLE', 'the node is starting');
   const refusal = restoreRefusal(documents);

@@ -6,7 +6,7 @@ import { type MqttQuery, type SessionPage, sessionOrder } from '../../src/model/
 import { isFilter } from '../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../src/model/queue.ts';
 import { quoteShort } from '../../src/model/text.ts';
-import type { MqttReply, MqttRequest } from '../../src/requests/mqtt.ts';
+import type { MqttReply, MqttRequest } from '../../src/requests/calls/mqtt.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
 import { askCoordinator } from './ask-queue-coordinator.ts';

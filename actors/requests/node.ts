@@ -8,7 +8,7 @@ import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { NodeReply } from '../../src/requests/request.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { gather } from '../messaging/gather.ts';
 import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
@@ -47,7 +47,7 @@ function countShards(context: RequestContext, topics: readonly Topic[], done: Do
 function storageOf(
   { facts }: RequestContext,
   responses: readonly (ShardStatusReport | Refused)[],
-): Result<NodeReply['storage']> {
+): Result<ReplyOf<'node'>['storage']> {
   const counted = responses.filter((response) => response.type === 'counted');
   const space = (counted.find((response) => response.space.ok) ?? counted[0])?.space;
   if (space === undefined) return failed('UNAVAILABLE', 'no shard reported its storage status');
@@ -64,8 +64,8 @@ function replyOf(
   context: RequestContext,
   topics: readonly Topic[],
   responses: readonly (ShardStatusReport | Refused)[],
-  storage: NodeReply['storage'],
-): NodeReply {
+  storage: ReplyOf<'node'>['storage'],
+): ReplyOf<'node'> {
   let partitions = 0;
   for (const topic of topics) partitions += topic.partitions.length;
   const shards = responses.map((response, shard) =>
@@ -96,7 +96,7 @@ function replyOf(
 }
 
 /** The clock may have been wrong at the start. */
-function startOf({ facts, time, now }: RequestContext): NodeReply['startedAt'] {
+function startOf({ facts, time, now }: RequestContext): ReplyOf<'node'>['startedAt'] {
   const startedAt = time?.isStarted ? Math.floor(now() - time.runningMs) : facts.startedAt;
   return Math.abs(startedAt - facts.startedAt) > START_ERROR_MS_MIN ? id(startedAt) : facts.startedAt;
 }

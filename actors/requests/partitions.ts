@@ -8,16 +8,9 @@ import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { CatalogLogRequest } from '../../src/requests/administration.ts';
-import type {
-  DeleteRecordsRequest,
-  DescribeTopicReply,
-  DescribeTopicRequest,
-  OffsetsRequest,
-  PartitionReport,
-} from '../../src/requests/request.ts';
+import type { PartitionReport } from '../../src/requests/calls/topics.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import type { DescribeProducersRequest, MarkTransactionRequest } from '../../src/requests/transactions.ts';
 import { gather } from '../messaging/gather.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
@@ -89,7 +82,7 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
 const hasReplica = ({ metadata, node }: RequestContext, partition: PartitionId): boolean =>
   metadata.cluster.placementOf(partition)?.assigned.includes(node) === true;
 
-export function offsets(context: RequestContext, request: OffsetsRequest, done: Done): void {
+export function offsets(context: RequestContext, request: RequestOf<'offsets'>, done: Done): void {
   const { parts: asked, uncommitted = false } = request;
   askEach(
     context,
@@ -105,7 +98,7 @@ export function offsets(context: RequestContext, request: OffsetsRequest, done: 
   );
 }
 
-export function deleteRecords(context: RequestContext, { parts: asked }: DeleteRecordsRequest, done: Done): void {
+export function deleteRecords(context: RequestContext, { parts: asked }: RequestOf<'deleteRecords'>, done: Done): void {
   askEach(
     context,
     asked,
@@ -116,7 +109,7 @@ export function deleteRecords(context: RequestContext, { parts: asked }: DeleteR
 }
 
 /** Writes markers for an administrator, bypassing the transaction coordinator. */
-export function markTransaction(context: RequestContext, asked: MarkTransactionRequest, done: Done): void {
+export function markTransaction(context: RequestContext, asked: RequestOf<'markTransaction'>, done: Done): void {
   const { places, producer, epoch, commit, coordinatorEpoch, protocol } = asked;
   const anew = protocol === 2;
   askEach(
@@ -128,7 +121,11 @@ export function markTransaction(context: RequestContext, asked: MarkTransactionR
   );
 }
 
-export function describeProducers(context: RequestContext, { places }: DescribeProducersRequest, done: Done): void {
+export function describeProducers(
+  context: RequestContext,
+  { places }: RequestOf<'describeProducers'>,
+  done: Done,
+): void {
   askEach(
     context,
     places,
@@ -140,7 +137,7 @@ export function describeProducers(context: RequestContext, { places }: DescribeP
 }
 
 /** Queries the catalog's partition directly, which works even while the catalog is replaying it. */
-export function catalogLog(context: RequestContext, _request: CatalogLogRequest, done: Done): void {
+export function catalogLog(context: RequestContext, _request: RequestOf<'catalogLog'>, done: Done): void {
   context.actor.ask<PartitionRequest, Described>(
     context.topics.addressOf(CATALOG_PARTITION),
     { type: 'describe' },
@@ -153,7 +150,11 @@ export function catalogLog(context: RequestContext, _request: CatalogLogRequest,
   );
 }
 
-export function describeTopic(context: RequestContext, { name, unconsumed }: DescribeTopicRequest, then: Done): void {
+export function describeTopic(
+  context: RequestContext,
+  { name, unconsumed }: RequestOf<'describeTopic'>,
+  then: Done,
+): void {
   const done: Done = (reply, holds) =>
     unconsumed && reply?.call === 'describeTopic' ? addUnconsumed(context, reply, then) : then(reply, holds);
   context.topics.byName(name, false, (topic: Result<Topic>) => {
@@ -167,7 +168,7 @@ function describePartitions(context: RequestContext, topic: Topic, then: Done): 
   if (done === null) return;
   const { metadata, redirects } = context;
   const placement = topic.partitions.flatMap((id) => replicasOf(metadata.cluster, id) ?? []);
-  const settle = gather<DescribeTopicReply['partitions'][number]>(topic.partitions.length, (partitions) =>
+  const settle = gather<ReplyOf<'describeTopic'>['partitions'][number]>(topic.partitions.length, (partitions) =>
     done({ call: 'describeTopic', topic, partitions, ...(metadata.clustered ? { placement } : {}) }, NO_HOLDS),
   );
   topic.partitions.forEach((id, index) => {

@@ -6,10 +6,7 @@ import { componentsOf, groupOfPlugin, startCommandOf } from '../../src/model/com
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { BROKER_ORIGIN, type PluginStatus, withPluginState } from '../../src/model/plugins.ts';
 import { withoutExpiry } from '../../src/model/principal.ts';
-import type { ConnectorsReply, ConnectorsRequest } from '../../src/requests/connectors.ts';
-import type { CheckActorsRequest, PluginsRequest } from '../../src/requests/plugins.ts';
-import type { RequestOf } from '../../src/requests/request.ts';
-import { RIGHTS, type Rights } from '../../src/requests/rights.ts';
+import { type ReplyOf, type RequestOf, rulesOf } from '../../src/requests/request.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import { denyAfterWait } from './request-guard.ts';
 import { schedulingCall } from './scheduling.ts';
@@ -43,15 +40,15 @@ export function scheduleIntercepted(context: RequestContext, request: Delayed, d
 }
 
 function denySender({ security, principal }: RequestContext, request: Delayed): Fault | null {
-  const { delegation, call } = request;
+  const { delegation } = request;
   const sender = principal?.();
   if (delegation !== undefined) return denyIndirect(security, delegation.runAs, delegation.rights);
   if (sender === undefined)
     return denyIndirect(security, undefined, [onTopic('write', security.topic(request.topic)?.name)]);
-  return denyAfterWait(security, withoutExpiry(sender), (RIGHTS[call] as Rights).needs(request));
+  return denyAfterWait(security, withoutExpiry(sender), rulesOf(request).needs(request));
 }
 
-export function pluginsCall(context: RequestContext, request: PluginsRequest, done: Done): void {
+export function pluginsCall(context: RequestContext, request: RequestOf<'plugins'>, done: Done): void {
   const { plugins, actor } = context;
   const { action, name, file, options, validateOnly } = request;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
@@ -69,13 +66,13 @@ export function pluginsCall(context: RequestContext, request: PluginsRequest, do
     );
 }
 
-export function checkActorsCall(context: RequestContext, request: CheckActorsRequest, done: Done): void {
+export function checkActorsCall(context: RequestContext, request: RequestOf<'checkActors'>, done: Done): void {
   const refusal = actorsRefusal(context, request);
   if (refusal === null) done({ call: 'checkActors' }, NO_HOLDS);
   else refuse(done, refusal);
 }
 
-function actorsRefusal({ metadata }: RequestContext, { name, action }: CheckActorsRequest): Fault | null {
+function actorsRefusal({ metadata }: RequestContext, { name, action }: RequestOf<'checkActors'>): Fault | null {
   // A message waits in the inbox for a plugin that is stopped, but a change would expire.
   if (action === 'requestIds') return null;
   const plugin = componentsOf(metadata.documents).declaredFor(groupOfPlugin(name));
@@ -94,13 +91,13 @@ function actorsRefusal({ metadata }: RequestContext, { name, action }: CheckActo
 
 export function connectorsCall(
   context: RequestContext,
-  { action, name, test, setAside }: ConnectorsRequest,
+  { action, name, test, setAside }: RequestOf<'connectors'>,
   done: Done,
 ): void {
   const { plugins, actor } = context;
   if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
   else
-    plugins.call<Omit<ConnectorsReply, 'call'>>(
+    plugins.call<Omit<ReplyOf<'connectors'>, 'call'>>(
       actor,
       { call: { kind: 'connectors', action, name, test, setAside } },
       context.monotonic() + RESPONSE_MS_MAX,

@@ -5,7 +5,8 @@ import { stateRefusal, unreadRefusal } from '../../src/model/ownership.ts';
 import { queueProtection } from '../../src/model/protection.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
-import type { QueueReply, QueueRequest, SettleRequest } from '../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { NO_REPLY, queueCoordinatorAddress } from '../queue-coordinator/contract.ts';
@@ -51,7 +52,7 @@ function protectionOf({ metadata }: RequestContext, request: QueueRequest): Faul
 }
 
 /** The client does not wait for it, so it is not repeated after a move either. */
-function tellCoordinator(context: RequestContext, ask: SettleRequest, done: Done): void {
+function tellCoordinator(context: RequestContext, ask: RequestOf<'settle'>, done: Done): void {
   const { queue, settlements } = ask;
   const { metadata, actor } = context;
   const partition = 'topic' in queue ? metadata.topic(queue.topic)?.partitions[queue.partition] : undefined;

@@ -9,8 +9,13 @@ import { fault } from '../../src/model/faults.ts';
 import type { Quotas } from '../../src/model/metadata/quotas.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
 import { THROTTLE_MS_MAX, USER_MARK } from '../../src/model/quota.ts';
-import { readBytes, readsMessages, writtenBytes } from '../../src/requests/charges.ts';
-import type { AlterQuotaRequest, ControlRequest, FetchRequest, QuotasRequest } from '../../src/requests/request.ts';
+import {
+  type ControlRequest,
+  type RequestOf,
+  readBytes,
+  readsMessages,
+  writtenBytes,
+} from '../../src/requests/request.ts';
 import { reportUsage } from '../messaging/pacer.ts';
 import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 
@@ -78,7 +83,7 @@ export class ClientQuotas {
     else this.#charge('request', spentMs, then);
   }
 
-  /** Executes a request under the quotas. Every request but produce passes through here, and src/requests/charges.ts says what it costs. */
+  /** Executes a request under the quotas. Every request but produce passes through here, and its call's record says what it costs. */
   start(request: ControlRequest, done: Done, execute: Execute): void {
     const { produce, fetch, request: time } = this.limits;
     const written = produce === null ? 0 : writtenBytes(request);
@@ -145,7 +150,7 @@ export class ClientQuotas {
   }
 
   /** A throttled client gets an empty response immediately, but its session changes still apply. */
-  #fetch(request: FetchRequest, done: Done, execute: Execute): void {
+  #fetch(request: RequestOf<'fetch'>, done: Done, execute: Execute): void {
     this.settle((byTimeMs) =>
       this.#charge('fetch', 0, (byBytesMs) => {
         const throttleMs = Math.max(byTimeMs, byBytesMs);
@@ -249,7 +254,11 @@ export class ClientQuotas {
   }
 }
 
-export function quotaCall(context: RequestContext, request: QuotasRequest | AlterQuotaRequest, done: Done): void {
+export function quotaCall(
+  context: RequestContext,
+  request: RequestOf<'quotas'> | RequestOf<'alterQuota'>,
+  done: Done,
+): void {
   if (request.call === 'quotas')
     askCatalogOrRefuse<'quotas'>(context, { type: 'quotas' }, done, ({ quotas }) =>
       done({ call: 'quotas', quotas }, NO_HOLDS),

@@ -13,9 +13,9 @@ import type { NodeSettings } from '../../src/model/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { RequestMemory } from '../../src/model/request-memory.ts';
-import type { RoutesReply } from '../../src/requests/cluster.ts';
+import { FEW_PARTITIONS } from '../../src/requests/call.ts';
 import type { NodeResources } from '../../src/requests/monitoring.ts';
-import type { CallName, NodeReply, Reply, ReplyOf, Request } from '../../src/requests/request.ts';
+import type { CallName, Reply, ReplyOf, Request } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
@@ -31,14 +31,14 @@ import type { ProtocolMeter } from './traffic.ts';
 export interface NodeFacts {
   readonly version: string;
   readonly cluster: string;
-  readonly startedAt: NodeReply['startedAt'];
+  readonly startedAt: ReplyOf<'node'>['startedAt'];
   /** Path of the data folder, for display. */
   readonly folder: string;
   /** Whether the data folder supports direct I/O. */
   readonly direct: boolean;
-  readonly listeners?: NodeReply['listeners'];
-  readonly certificates?: NodeReply['certificates'];
-  readonly admin?: RoutesReply['admin'] | undefined;
+  readonly listeners?: ReplyOf<'node'>['listeners'];
+  readonly certificates?: ReplyOf<'node'>['certificates'];
+  readonly admin?: ReplyOf<'routes'>['admin'] | undefined;
   /** The largest batch that fits both a frame and the shard's memory. */
   readonly batchBytesMax?: number;
   resources?(): NodeResources;
@@ -182,9 +182,6 @@ export function gatherWhole<T>(
 ): (index: number, result: Result<T>) => void {
   return gather<Result<T>>(count, (results) => orRefuse(done, then)(allOk(results)));
 }
-
-/** Requests with up to this many partitions are covered by the connection's fixed cost. */
-export const FEW_PARTITIONS = 16;
 
 /** Number of partitions in a request. */
 export function partitionCountOf(request: Request): number {

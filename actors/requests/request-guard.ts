@@ -1,10 +1,18 @@
-/** Enforces the table of rights on one request, filters its reply and writes its audit entry. */
+/** Enforces the rights of a call's record on one request, filters its reply and writes its audit entry. */
 import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
-import type { ControlRequest, Reply, ResolveRequest } from '../../src/requests/request.ts';
-import { type Need, RIGHTS, type Rights } from '../../src/requests/rights.ts';
+import type { Rules } from '../../src/requests/call.ts';
+import type { Need } from '../../src/requests/needs.ts';
+import {
+  type ControlRequest,
+  isAudited,
+  type Reply,
+  type Request,
+  type RequestOf,
+  rulesOf,
+} from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { type Done, NO_HOLDS, refuse } from './request-context.ts';
 import type { ConnectionSecurity } from './security.ts';
@@ -58,8 +66,8 @@ export function guardRequest(
   done: Done,
   run: Run,
 ): void {
-  const rights = RIGHTS[request.call] as Rights;
-  const logged = security.audits && isAudited(rights, request) ? audited(security, principal, request, done) : done;
+  const rights = rulesOf(request);
+  const logged = security.audits && isAudited(request) ? audited(security, principal, request, done) : done;
   const respond = rights.rechecked ? rechecking(security, principal, rights.needs(request), logged) : logged;
   if (!security.enabled && !security.policy?.restricts) {
     run(request, respond);
@@ -82,7 +90,7 @@ function rechecking(security: ConnectionSecurity, principal: Principal, needs: r
   };
 }
 
-function filtering({ visible }: Rights, deny: Check, done: Done): Done {
+function filtering({ visible }: Rules<Request, Reply>, deny: Check, done: Done): Done {
   if (visible === undefined) return done;
   return (reply, holds) => {
     if (reply === null || reply.call === 'refused') done(reply, holds);
@@ -128,7 +136,13 @@ function guardPartitions(
  * The config calls look topics up too, so their right suffices. A client with neither right gets
  * the same fault whether or not the named topic exists.
  */
-function guardResolve(security: ConnectionSecurity, deny: Check, request: ResolveRequest, done: Done, run: Run): void {
+function guardResolve(
+  security: ConnectionSecurity,
+  deny: Check,
+  request: RequestOf<'resolve'>,
+  done: Done,
+  run: Run,
+): void {
   const { names, ids = [] } = request;
   const creates = (name: string | TopicId): boolean =>
     request.create && security.autoCreatesTopics && !isOffsetsTopic(name) && security.topic(name) === undefined;
@@ -145,13 +159,8 @@ function guardResolve(security: ConnectionSecurity, deny: Check, request: Resolv
   );
 }
 
-function isAudited({ audit }: Rights, request: ControlRequest): boolean {
-  if (audit === undefined || ('validateOnly' in request && request.validateOnly)) return false;
-  return audit === true || audit(request);
-}
-
 function audited(security: ConnectionSecurity, principal: Principal, request: ControlRequest, done: Done): Done {
-  const { needs, each, audited: shown } = RIGHTS[request.call] as Rights;
+  const { needs, each, audited: shown } = rulesOf(request);
   const { call: operation, principal: _, ...details } = { principal, ...(shown?.(request) ?? request) };
   const topic = each && partitionsOf(request, each[0])[0]?.topic;
   const { type, name } = needs(request)[0] ?? (topic === undefined ? CLUSTER : { type: 'topic', name: topic });

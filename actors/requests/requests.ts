@@ -6,8 +6,8 @@
 import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { fault } from '../../src/model/faults.ts';
 import { RequestMemory } from '../../src/model/request-memory.ts';
-import { type AccessRequest, isAccessRequest } from '../../src/requests/access.ts';
-import type { ControlRequest, FetchRequest } from '../../src/requests/request.ts';
+import { type AccessRequest, isAccessRequest } from '../../src/requests/calls/access.ts';
+import { type ControlRequest, hasLargeResponse, needsMetadata, type RequestOf } from '../../src/requests/request.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { freshUuid } from '../uuid.ts';
@@ -19,8 +19,8 @@ import { delegations } from './delegations.ts';
 import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
 import { Fetches } from './fetches.ts';
-import { hasLargeResponse, LargeResponses } from './large-responses.ts';
-import { NEEDS_METADATA, whenLoaded } from './loaded.ts';
+import { LargeResponses } from './large-responses.ts';
+import { whenLoaded } from './loaded.ts';
 import { findMessages } from './lookup.ts';
 import { mirrorSourceCall } from './mirror-source.ts';
 import { mirrorCall } from './mirrors.ts';
@@ -55,7 +55,7 @@ type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' 
 /** Messages that the owning actor must pass to {@link Requests.receive}. */
 export type RequestsMessage = MetadataChange | Down | Continuation;
 
-type Forwarded = Exclude<ControlRequest, FetchRequest>;
+type Forwarded = Exclude<ControlRequest, RequestOf<'fetch'>>;
 type Handled = Exclude<Forwarded['call'], AccessRequest['call'] | 'authenticate' | 'throttle'>;
 type Handler<Call> = (context: RequestContext, request: Forwarded & { readonly call: Call }, done: Done) => void;
 
@@ -296,7 +296,7 @@ export class Requests {
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
     else if (request.call === 'throttle')
       this.quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
-    else if (!this.#context.metadata.loaded && NEEDS_METADATA.has(request.call))
+    else if (!this.#context.metadata.loaded && needsMetadata(request))
       whenLoaded(this.#context, done, () => this.#forward(request, done));
     else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
   }

@@ -5,9 +5,9 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { RESTORE_ACTION, RESTORED_FROM, restoredFromText, standingOf } from '../../src/model/restored-topics.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { type TopicUndo, undoEntries } from '../../src/model/undo.ts';
-import { restoredOffsets, restoredState } from '../../src/protocols/native/calls/restored-state.ts';
-import { ValidationContext } from '../../src/protocols/native/shape.ts';
-import type { RestoreReply, RestoreRequest } from '../../src/requests/backups.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
+import { restoredOffsets, restoredState } from '../../src/requests/shapes/restored-state.ts';
+import { ValidationContext } from '../../src/requests/shapes/shape.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { ask, type Task } from '../messaging/task.ts';
 import {
@@ -20,11 +20,11 @@ import {
 import { RESPONSE_MS_MAX, type RequestContext } from './request-context.ts';
 import { TOPIC_KIND } from './undo/topics.ts';
 
-type Handler = Task<Result<Partial<RestoreReply>>>;
+type Handler = Task<Result<Partial<ReplyOf<'restore'>>>>;
 
 export function* restoreConsumers(
   context: RequestContext,
-  { action, id }: RestoreRequest,
+  { action, id }: RequestOf<'restore'>,
   records: unknown[],
 ): Handler {
   if (action === 'offsets' || action === 'adopt') {
@@ -61,7 +61,7 @@ function entryOf({ metadata }: RequestContext, backup: string, source: Topic): T
   return undefined;
 }
 
-function inspect(context: RequestContext, backup: string, topics: readonly Topic[]): Partial<RestoreReply> {
+function inspect(context: RequestContext, backup: string, topics: readonly Topic[]): Partial<ReplyOf<'restore'>> {
   const { metadata } = context;
   const standings = topics.map((source) =>
     entryOf(context, backup, source) ? 'pending' : standingOf(metadata.topic(source.name), source, backup),

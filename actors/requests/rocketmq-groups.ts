@@ -8,7 +8,7 @@ import { componentsOf } from '../../src/model/components.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { ClassicReport, GroupSummary, MemberReport } from '../../src/model/group.ts';
 import { groupLimitsOf } from '../../src/model/group-limits.ts';
-import type { QueueReply, SingleQueueRequest } from '../../src/requests/queues.ts';
+import type { QueueReply, SingleQueueRequest } from '../../src/requests/calls/queues.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../coordinator/contract.ts';
 import { gather } from '../messaging/gather.ts';

@@ -7,15 +7,8 @@ import { shortCrc32c } from '../../src/model/crc.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { Records } from '../../src/model/record.ts';
-import type { ClaimChecksRequest } from '../../src/requests/half-messages.ts';
-import type {
-  CountScheduledReply,
-  ListScheduledReply,
-  ListScheduledRequest,
-  ScheduledCount,
-  SchedulingReply,
-  SchedulingRequest,
-} from '../../src/requests/scheduling.ts';
+import type { ScheduledCount, SchedulingReply, SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { gather } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -63,7 +56,7 @@ function ownerOf(request: Extract<SchedulingRequest, { topic: unknown }>): Parti
 
 function countScheduled(context: RequestContext, request: SchedulingRequest, done: Done): void {
   const settle = gatherWhole<SchedulingReply>(SCHEDULERS.length, done, (replies) => {
-    const counts = replies as readonly CountScheduledReply[];
+    const counts = replies as readonly ReplyOf<'countScheduled'>[];
     const parts = new Map<string, ScheduledCount>();
     for (const part of counts.flatMap((count) => count.parts)) {
       const key = `${part.topic}/${part.partition}`;
@@ -79,14 +72,14 @@ function countScheduled(context: RequestContext, request: SchedulingRequest, don
 }
 
 /** Whether the topic's home scheduler may also hold messages for the partition. */
-const mayHaveGuests = (request: ListScheduledRequest): boolean =>
+const mayHaveGuests = (request: RequestOf<'listScheduled'>): boolean =>
   request.id === undefined && schedulerOf(request) !== homeSchedulerOf(request.topic);
 
 /** The merged page ends with the first of the two pages that ends, because that scheduler may have more. */
-function listBoth(context: RequestContext, request: ListScheduledRequest, done: Done): void {
+function listBoth(context: RequestContext, request: RequestOf<'listScheduled'>, done: Done): void {
   const logs = [schedulerOf(request), homeSchedulerOf(request.topic)];
   const settle = gatherWhole<SchedulingReply>(logs.length, done, (replies) => {
-    const pages = replies as readonly ListScheduledReply[];
+    const pages = replies as readonly ReplyOf<'listScheduled'>[];
     const merged = pages
       .flatMap(({ handles, batch }) => {
         if (handles.length === 0) return [];
@@ -119,7 +112,7 @@ function withSender({ security, principal }: RequestContext, request: Scheduling
 }
 
 /** Claimed check-backs count as sent, so they are returned even if another scheduler fails. */
-function claimChecks(context: RequestContext, request: ClaimChecksRequest, done: Done): void {
+function claimChecks(context: RequestContext, request: RequestOf<'claimChecks'>, done: Done): void {
   const settle = gather<Result<SchedulingReply>>(SCHEDULERS.length, (replies) => {
     const checks = replies.flatMap((reply) => (reply.ok && 'checks' in reply.value ? reply.value.checks : []));
     const failure = replies.find((reply) => !reply.ok);

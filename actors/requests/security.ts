@@ -2,7 +2,7 @@
 import type { Policy } from '../../src/core/access/policy.ts';
 import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access.ts';
 import type { Result } from '../../src/model/faults.ts';
-import type { AccessReply, AccessRequest } from '../../src/requests/access.ts';
+import type { AccessReply, AccessRequest } from '../../src/requests/calls/access.ts';
 
 export interface SaslInput {
   readonly mechanism: SaslMechanism;

@@ -4,14 +4,18 @@ import { fault } from '../../src/model/faults.ts';
 import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
 import { namesOf } from '../../src/model/topic-defaults.ts';
 import { undoEntry } from '../../src/model/undo.ts';
-import type { AlterSettingsRequest, SettingsRequest } from '../../src/requests/settings.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
 import { changeSettings } from './retention-changes.ts';
 
 type Defaults = CatalogReply<'defaults'>;
 
-export function settingsCall(context: RequestContext, asked: SettingsRequest | AlterSettingsRequest, done: Done): void {
+export function settingsCall(
+  context: RequestContext,
+  asked: RequestOf<'settings'> | RequestOf<'alterSettings'>,
+  done: Done,
+): void {
   const { settings } = context;
   if (settings === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no settings'));
   else if (asked.call === 'settings')
@@ -32,7 +36,7 @@ export function settingsCall(context: RequestContext, asked: SettingsRequest | A
 function alterDefaults(
   context: RequestContext,
   { defaults: settings }: SettingsPlan,
-  { validateOnly, undo }: AlterSettingsRequest,
+  { validateOnly, undo }: RequestOf<'alterSettings'>,
   done: Done,
   then: () => void,
 ): void {

@@ -9,7 +9,8 @@
 import { PAUSE_MS } from '../../src/core/delivery/suspects.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { AcquireRequest, QueueReply } from '../../src/requests/queues.ts';
+import type { QueueReply } from '../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { SUSPECT_COMMAND, type SuspectAnswer, type SuspectNotice } from '../queue-coordinator/contract.ts';
 import { askAllBriefly, askCoordinator } from './ask-queue-coordinator.ts';
 import type { RequestContext } from './request-context.ts';
@@ -20,7 +21,7 @@ const BUSY_WAIT_MS = { min: 50, spread: 200 };
 export function acquireFromPart(
   context: RequestContext,
   log: PartitionId,
-  request: AcquireRequest,
+  request: RequestOf<'acquire'>,
   respond: (reply: Result<QueueReply>) => void,
   rightsVersion: number,
 ): void {

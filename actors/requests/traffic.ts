@@ -5,8 +5,9 @@ import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../s
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
-import type { ReceivedPart } from '../../src/requests/named-queues.ts';
-import type { FetchReply, ProduceReply, ProduceRequest, Reply, Request, TopicKey } from '../../src/requests/request.ts';
+import type { ReceivedPart } from '../../src/requests/calls/named-queues.ts';
+import type { ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/calls/produce.ts';
+import type { Reply, ReplyOf, Request } from '../../src/requests/request.ts';
 
 export class Volume {
   messages = 0;
@@ -116,7 +117,7 @@ export class ProtocolMeter {
     for (const batch of batches) this.sent(client, 0, batch.length);
   }
 
-  #fetched(client: ClientTraffic, { parts }: FetchReply): void {
+  #fetched(client: ClientTraffic, { parts }: ReplyOf<'fetch'>): void {
     for (const { topic, bytes, fault } of parts) {
       if (fault !== undefined) this.failed(fault);
       const messages = recordsIn(bytes);

@@ -8,13 +8,9 @@ import { transactionsOf } from '../../src/core/transaction/hash.ts';
 import type { PackedPartition } from '../../src/core/transaction/record.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
-import type { RequestOf } from '../../src/requests/request.ts';
+import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import type {
-  JoinTransactionReply,
-  JoinTransactionRequest,
-  TransactionSummary,
-} from '../../src/requests/transactions.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -106,7 +102,7 @@ export function transactions(context: RequestContext, request: RequestOf<'transa
 }
 
 /** Adds partitions atomically: if one does not exist, none is added. */
-export function joinTransaction(context: RequestContext, request: JoinTransactionRequest, done: Done): void {
+export function joinTransaction(context: RequestContext, request: RequestOf<'joinTransaction'>, done: Done): void {
   const { call: _, places, ...asked } = request;
   const { openedAt } = context;
   const locate = context.topics.locate.bind(context.topics);
@@ -138,7 +134,7 @@ function respondToJoin(
   faultOf: (partition: PartitionId) => Fault | null,
   done: Done,
 ): void {
-  const parts = topicPartitions.map(({ topic, partition }, index): JoinTransactionReply['parts'][number] => {
+  const parts = topicPartitions.map(({ topic, partition }, index): ReplyOf<'joinTransaction'>['parts'][number] => {
     const where = found[index];
     const wrong = where?.ok === true ? faultOf(where.value) : (where?.fault ?? null);
     return wrong === null ? { topic, partition } : { topic, partition, fault: wrong };

@@ -4,7 +4,7 @@
  */
 import type { Address } from '../../runtime/actor.ts';
 import { GROUP_PARTITIONS, type Offset } from '../../src/model/ids.ts';
-import type { DescribeTopicReply } from '../../src/requests/request.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { coordinatorAddress } from '../coordinator/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';
@@ -17,7 +17,7 @@ import { type Done, type RequestContext, refuse } from './request-context.ts';
 const ANSWER_MS_MAX = 3_000;
 
 /** Asks for one partition at a time, because a coordinator looks at all its consumers for each. */
-export function addUnconsumed(context: RequestContext, reply: DescribeTopicReply, done: Done): void {
+export function addUnconsumed(context: RequestContext, reply: ReplyOf<'describeTopic'>, done: Done): void {
   const { metadata } = context;
   const queues = queueLogsInUse(metadata).map((key) => leaderAddress(metadata, key, queueCoordinatorAddress));
   const groups = Array.from({ length: GROUP_PARTITIONS }, (_, at) =>

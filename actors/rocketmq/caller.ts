@@ -17,7 +17,7 @@ import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
 import type { Topic, TopicSettings } from '../../src/model/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import { groupOfRetryTopic, TEMPLATE_TOPIC } from '../../src/protocols/rocketmq/names.ts';
-import type { ControlRequest, CreateTopicRequest, ReplyOf } from '../../src/requests/request.ts';
+import type { ControlRequest, ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { Denials } from '../batcher/contract.ts';
 import { countRefusals } from '../connection/uses.ts';
@@ -187,7 +187,7 @@ export class Caller {
     throw created;
   }
 
-  creation(name: string, partitions: number, settings: Partial<TopicSettings> = {}): CreateTopicRequest {
+  creation(name: string, partitions: number, settings: Partial<TopicSettings> = {}): RequestOf<'createTopic'> {
     const batchBytesMax = this.session.options.bodyBytesMax + ENVELOPE_BYTES;
     return {
       call: 'createTopic',

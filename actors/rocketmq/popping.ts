@@ -7,7 +7,7 @@ import { fnv1a } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { deadLetterTopic, type Receipt } from '../../src/protocols/rocketmq/names.ts';
-import type { AcquireRequest } from '../../src/requests/queues.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { Task } from '../messaging/task.ts';
 import { type Caller, queueOf, queuesOf } from './caller.ts';
@@ -205,7 +205,7 @@ export class Popper {
     return state;
   }
 
-  #requests(caller: Caller, pop: Pop, state: Consumed, filter: string): AcquireRequest[] {
+  #requests(caller: Caller, pop: Pop, state: Consumed, filter: string): RequestOf<'acquire'>[] {
     const { group, attemptId = '' } = pop;
     const { session, principal } = caller;
     if (attemptId.length > ATTEMPT_ID_CHARS_MAX)
@@ -281,7 +281,7 @@ function* announce({ session, principal }: Caller, { group, topic, filter }: Pop
 
 function* takeReady(
   { session }: Caller,
-  requests: readonly AcquireRequest[],
+  requests: readonly RequestOf<'acquire'>[],
   messages: Delivery[],
   mayDeliver: () => boolean,
 ): Task {
@@ -296,14 +296,19 @@ function* takeReady(
  * The first delivery ends the other polls. An unavailable queue is an error only if no other one delivers soon, because
  * its messages have to wait for the client's next request.
  */
-function* poll({ session }: Caller, requests: readonly AcquireRequest[], waitMs: number, messages: Delivery[]): Task {
+function* poll(
+  { session }: Caller,
+  requests: readonly RequestOf<'acquire'>[],
+  waitMs: number,
+  messages: Delivery[],
+): Task {
   const waiting = new Set(requests);
   let hasFailed = false;
   function cancelOthers(): void {
     for (const { queue, owner = '' } of waiting) run(session.call({ call: 'cancelAcquire', queue, owner }));
     waiting.clear();
   }
-  function* pollOne(request: AcquireRequest): Task {
+  function* pollOne(request: RequestOf<'acquire'>): Task {
     const bytesMax = Math.ceil(request.bytesMax / requests.length);
     const reply = yield* attempt(session.call({ ...request, waitMs, bytesMax }));
     // A closing connection fails its long polls, but the coordinators would serve them until its actor has stopped.

@@ -10,7 +10,7 @@
 import { id, type Offset } from '../../src/model/ids.ts';
 import { coordinatorOfPartition } from '../../src/model/queue.ts';
 import { RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
-import type { OffsetsRequest } from '../../src/requests/request.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { isQueueLogInUse } from '../delivery/in-use.ts';
 import type { Task } from '../messaging/task.ts';
@@ -20,7 +20,7 @@ import { askRegistry } from './memberships.ts';
 import { all, allSettled, attempt } from './outcomes.ts';
 import { acrossLeaders } from './retries.ts';
 
-export type At = OffsetsRequest['parts'][number]['at'];
+export type At = RequestOf<'offsets'>['parts'][number]['at'];
 export type Position = TopicIdPartition & { readonly offset: number };
 type Found = { readonly offset: number; readonly timestamp: number };
 

@@ -5,7 +5,7 @@ import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
-import type { HalfMessageId } from '../../src/requests/half-messages.ts';
+import type { HalfMessageId } from '../../src/requests/calls/scheduling.ts';
 import type { Task } from '../messaging/task.ts';
 import { freshUuid } from '../uuid.ts';
 import { type Caller, rightsOf } from './caller.ts';

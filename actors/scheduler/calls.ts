@@ -15,15 +15,8 @@ import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { PrepareMessageRequest } from '../../src/requests/half-messages.ts';
-import type {
-  CancelScheduledRequest,
-  RescheduleRequest,
-  ScheduleReply,
-  ScheduleRequest,
-  SchedulingReply,
-  SchedulingRequest,
-} from '../../src/requests/scheduling.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { SchedulerLimits } from './contract.ts';
@@ -164,12 +157,12 @@ export class SchedulerCalls {
   }
 
   /** What to add to the request's times. The node that has computed them may not have taken the same steps yet. */
-  #baseTimeOf({ relative, delayedAt }: ScheduleRequest): number {
+  #baseTimeOf({ relative, delayedAt }: RequestOf<'schedule'>): number {
     if (relative === true) return this.#nextMillisecond;
     return delayedAt === undefined ? 0 : Math.round(this.#tenure.services.context.time.steppedSince(delayedAt));
   }
 
-  #prepare(ask: PrepareMessageRequest, done: (outcome: Outcome) => void): void {
+  #prepare(ask: RequestOf<'prepareMessage'>, done: (outcome: Outcome) => void): void {
     const refusal = this.#halves.refusal(ask);
     if (refusal !== null) done({ ok: false, fault: refusal });
     else
@@ -178,7 +171,7 @@ export class SchedulerCalls {
       );
   }
 
-  #schedule(ask: ScheduleRequest, done: (outcome: Result<ScheduleReply>) => void): void {
+  #schedule(ask: RequestOf<'schedule'>, done: (outcome: Result<ReplyOf<'schedule'>>) => void): void {
     this.#tenure.lookUp(ask.topic, (topic) => {
       const baseTime = this.#baseTimeOf(ask);
       const { steppedMs } = this.#tenure;
@@ -218,7 +211,7 @@ export class SchedulerCalls {
   }
 
   /** The oldest deleted topic whose messages take room here is given up before a message is refused for lack of it. */
-  #refuse(ask: ScheduleRequest, fault: Fault, done: (outcome: Result<ScheduleReply>) => void): void {
+  #refuse(ask: RequestOf<'schedule'>, fault: Fault, done: (outcome: Result<ReplyOf<'schedule'>>) => void): void {
     const { schedule, services } = this.#tenure;
     const { client, context } = services;
     const isShort = fault.code === 'SCHEDULER_FULL' || fault.overShare === true;
@@ -239,7 +232,11 @@ export class SchedulerCalls {
   }
 
   /** Deduplicated messages without a delay stand in for a produce request, whose response waits for the append. */
-  #addOffsets(ask: ScheduleRequest, reply: ScheduleReply, then: (reply: ScheduleReply) => void): void {
+  #addOffsets(
+    ask: RequestOf<'schedule'>,
+    reply: ReplyOf<'schedule'>,
+    then: (reply: ReplyOf<'schedule'>) => void,
+  ): void {
     const { handles, duplicates } = reply;
     if (duplicates?.includes(false) !== true || ask.relative !== true || ask.times.some((time) => time > 0))
       then(reply);
@@ -256,12 +253,12 @@ export class SchedulerCalls {
   }
 
   /** The original outcome, if the request is a retry. */
-  #repeated(ask: ScheduleRequest): Result<ScheduleReply> | null {
+  #repeated(ask: RequestOf<'schedule'>): Result<ReplyOf<'schedule'>> | null {
     const receipt = ask.token === undefined ? undefined : this.#tenure.schedule.receipt(ask.token);
     return receipt === undefined ? null : ok(this.#replyTo(ask, receipt));
   }
 
-  #replyTo(ask: ScheduleRequest, receipt: Receipt): ScheduleReply {
+  #replyTo(ask: RequestOf<'schedule'>, receipt: Receipt): ReplyOf<'schedule'> {
     const own = handlesOf(ask, receipt);
     return {
       call: 'schedule',
@@ -270,7 +267,7 @@ export class SchedulerCalls {
     };
   }
 
-  #admit(ask: ScheduleRequest, baseTime: number, topic: Topic): Result<Measure[]> {
+  #admit(ask: RequestOf<'schedule'>, baseTime: number, topic: Topic): Result<Measure[]> {
     const { schedule, services } = this.#tenure;
     const { messagesMax } = this.#limits;
     const delayMsMax = Math.max(this.#limits.delayMsMax, ask.delayMsAllowed ?? 0);
@@ -307,7 +304,7 @@ export class SchedulerCalls {
     this.#tenure.schedule.recharge();
   }
 
-  #checkSender({ delegation, times }: ScheduleRequest): Fault | null {
+  #checkSender({ delegation, times }: RequestOf<'schedule'>): Fault | null {
     if (delegation === undefined) return null;
     const { schedule, services } = this.#tenure;
     const { bytes, bytesByUser, messagesByUser } = schedule.senderMemory;
@@ -332,12 +329,12 @@ export class SchedulerCalls {
   }
 
   #enter(
-    ask: ScheduleRequest,
+    ask: RequestOf<'schedule'>,
     baseTime: number,
     baseOffset: number,
     sizes: readonly Measure[],
     duplicates: readonly boolean[] | undefined,
-  ): ScheduleReply {
+  ): ReplyOf<'schedule'> {
     const { token, times } = ask;
     const messages = times
       .map((time, index) => ({ deliverAt: baseTime + time, offset: baseOffset + index, ...(sizes[index] as Measure) }))
@@ -353,7 +350,7 @@ export class SchedulerCalls {
     return this.#replyTo(ask, receipt);
   }
 
-  #cancel({ call, validateOnly, ...handle }: CancelScheduledRequest): Outcome {
+  #cancel({ call, validateOnly, ...handle }: RequestOf<'cancelScheduled'>): Outcome {
     const { schedule, services } = this.#tenure;
     const waiting = schedule.find(handle);
     if (waiting === undefined) return notWaiting(handle);
@@ -363,7 +360,7 @@ export class SchedulerCalls {
     return ok({ call });
   }
 
-  #reschedule({ call, to, relative, ...handle }: RescheduleRequest): Outcome {
+  #reschedule({ call, to, relative, ...handle }: RequestOf<'reschedule'>): Outcome {
     const { schedule, services } = this.#tenure;
     const isDate = relative !== true;
     const deliverAt = isDate ? to : this.#nextMillisecond + to;
@@ -455,10 +452,11 @@ export class SchedulerCalls {
   }
 }
 
-const hasDates = ({ relative, delayedAt }: ScheduleRequest): boolean => relative !== true && delayedAt === undefined;
+const hasDates = ({ relative, delayedAt }: RequestOf<'schedule'>): boolean =>
+  relative !== true && delayedAt === undefined;
 
 /** Null stands for a duplicate. */
-function handlesOf({ topic, partition, times }: ScheduleRequest, receipt: Receipt): (ScheduleHandle | null)[] {
+function handlesOf({ topic, partition, times }: RequestOf<'schedule'>, receipt: Receipt): (ScheduleHandle | null)[] {
   let id = receipt.firstId;
   return times.map((time, index) =>
     receipt.dropped?.[index] === '1' ? null : { topic, partition, deliverAt: receipt.baseTime + time, id: id++ },

@@ -8,7 +8,7 @@ import {
   SCHEDULER_PARTITIONS,
   type TopicId,
 } from '../../src/model/ids.ts';
-import type { SchedulingReply, SchedulingRequest } from '../../src/requests/scheduling.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 
 /** → `schedulingDone` or `refused`. The scheduler takes ownership of a batch, which must not be in arena memory. */

@@ -4,7 +4,7 @@ import { type Fault, fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ScheduleHandle } from '../../src/model/schedule.ts';
 import { showTime } from '../../src/model/units.ts';
-import type { ScheduleRequest } from '../../src/requests/scheduling.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import type { SchedulerLimits } from './contract.ts';
 import type { Tenure } from './tenure.ts';
 
@@ -30,7 +30,7 @@ export class Deduplication {
   }
 
   /** Tells for each message whether its id is in an open window, or earlier in the request. */
-  duplicates({ topic, ids }: ScheduleRequest): boolean[] | undefined {
+  duplicates({ topic, ids }: RequestOf<'schedule'>): boolean[] | undefined {
     if (ids === undefined) return undefined;
     const now = this.#now;
     const earlier = new Set<string>();
@@ -41,7 +41,7 @@ export class Deduplication {
   }
 
   /** An open window is never closed early, so a full scheduler refuses new ids. */
-  refusal(ask: ScheduleRequest): Fault | null {
+  refusal(ask: RequestOf<'schedule'>): Fault | null {
     const { ids, times, delegation } = ask;
     if (ids === undefined) return null;
     const { delayMsMax, messagesMax } = this.#limits;
@@ -75,7 +75,7 @@ export class Deduplication {
   }
 
   /** Opens the windows of the messages that were accepted. */
-  remember({ topic, ids = [], delegation }: ScheduleRequest, handles: readonly (ScheduleHandle | null)[]): void {
+  remember({ topic, ids = [], delegation }: RequestOf<'schedule'>, handles: readonly (ScheduleHandle | null)[]): void {
     if (ids.length === 0) return;
     const now = this.#now;
     const rows = ids.flatMap(({ id, windowMs }, index): SeenRow[] => {
@@ -89,7 +89,7 @@ export class Deduplication {
   }
 
   /** The handle of the message that a duplicate repeats. If its window has just ended, the handle names no message. */
-  originalOf({ topic, partition, ids }: ScheduleRequest, index: number): ScheduleHandle {
+  originalOf({ topic, partition, ids }: RequestOf<'schedule'>, index: number): ScheduleHandle {
     return (
       this.#tenure.schedule.seen.original(topic, ids?.[index]?.id ?? '', 0) ?? {
         topic,

@@ -14,7 +14,7 @@ import { KIB } from '../../src/model/limits.ts';
 import { Records } from '../../src/model/record.ts';
 import { HELD } from '../../src/model/schedule.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type { SchedulingRequest } from '../../src/requests/scheduling.ts';
+import type { SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';
 import {

@@ -13,13 +13,8 @@ import type { TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { Records } from '../../src/model/record.ts';
 import { HELD } from '../../src/model/schedule.ts';
-import type {
-  CheckBack,
-  ClaimChecksRequest,
-  HalfMessageReply,
-  PrepareMessageRequest,
-  ResolveMessageRequest,
-} from '../../src/requests/half-messages.ts';
+import type { CheckBack, HalfMessageReply } from '../../src/requests/calls/scheduling.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import type { SchedulerLimits } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { PayloadLog } from './payload-log.ts';
@@ -50,7 +45,7 @@ export class HalfMessageCalls {
     return this.#tenure.now;
   }
 
-  refusal({ checkAfterMs = 0, delegation }: PrepareMessageRequest): Fault | null {
+  refusal({ checkAfterMs = 0, delegation }: RequestOf<'prepareMessage'>): Fault | null {
     const { schedule, services } = this.#tenure;
     const { delayMsMax } = this.#limits;
     if (!(checkAfterMs >= 0 && checkAfterMs <= delayMsMax))
@@ -68,7 +63,14 @@ export class HalfMessageCalls {
 
   /** Starts the check-backs of a held message, unless the request is a retry. */
   track(
-    { call, topic, partition, group, delegation, checkAfterMs = this.#limits.checkAfterMs }: PrepareMessageRequest,
+    {
+      call,
+      topic,
+      partition,
+      group,
+      delegation,
+      checkAfterMs = this.#limits.checkAfterMs,
+    }: RequestOf<'prepareMessage'>,
     id: number,
   ): Outcome {
     const { schedule, services } = this.#tenure;
@@ -86,7 +88,7 @@ export class HalfMessageCalls {
     return ok({ call, id });
   }
 
-  resolve({ call, group, commit, ...message }: ResolveMessageRequest): Outcome {
+  resolve({ call, group, commit, ...message }: RequestOf<'resolveMessage'>): Outcome {
     const state = this.#tenure.schedule.halves.get(message);
     if (state?.group !== group)
       return failed(
@@ -98,7 +100,7 @@ export class HalfMessageCalls {
     return ok({ call, committed: commit });
   }
 
-  claim(request: ClaimChecksRequest, done: (outcome: Outcome) => void): void {
+  claim(request: RequestOf<'claimChecks'>, done: (outcome: Outcome) => void): void {
     const { call } = request;
     const due = this.#due(request);
     const entries = takeEntries(
@@ -133,7 +135,7 @@ export class HalfMessageCalls {
   }
 
   /** A check-back that is withheld from its claimant must not count, or no producer might ever be asked. */
-  #mayAnswer({ group, principal }: ClaimChecksRequest): (half: HalfMessage) => boolean {
+  #mayAnswer({ group, principal }: RequestOf<'claimChecks'>): (half: HalfMessage) => boolean {
     const { security } = this.#tenure.services;
     const known = new Map<TopicId, boolean>();
     const allows = (topic: TopicId): boolean =>
@@ -147,7 +149,7 @@ export class HalfMessageCalls {
     };
   }
 
-  #due(request: ClaimChecksRequest): HalfMessage[] {
+  #due(request: RequestOf<'claimChecks'>): HalfMessage[] {
     const mayAnswer = this.#mayAnswer(request);
     const now = this.#now;
     const due: HalfMessage[] = [];
@@ -164,7 +166,7 @@ export class HalfMessageCalls {
   }
 
   /** @param batch the records of the leading messages of `due`. */
-  #send(request: ClaimChecksRequest, due: readonly HalfMessage[], batch: Uint8Array): CheckBack[] {
+  #send(request: RequestOf<'claimChecks'>, due: readonly HalfMessage[], batch: Uint8Array): CheckBack[] {
     const { schedule, services } = this.#tenure;
     const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     const checks: CheckBack[] = [];

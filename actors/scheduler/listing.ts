@@ -4,11 +4,11 @@ import { type Target, takeEntries } from '../../src/core/delivery/schedule/sched
 import { ok, type Result } from '../../src/model/faults.ts';
 import { hashKey } from '../../src/model/key-hash.ts';
 import { KIB } from '../../src/model/limits.ts';
-import type { ListScheduledReply, ListScheduledRequest } from '../../src/requests/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PayloadLog } from './payload-log.ts';
 import type { Tenure } from './tenure.ts';
 
-type Selection = { readonly entries: readonly DueEntry[] } & Pick<ListScheduledReply, 'next' | 'answered'>;
+type Selection = { readonly entries: readonly DueEntry[] } & Pick<ReplyOf<'listScheduled'>, 'next' | 'answered'>;
 
 const SCANNED_MAX = 50_000;
 const PAGE_BYTES_MAX = 256 * KIB;
@@ -18,8 +18,8 @@ const ENTRIES_PER_HASH_MAX = 4;
 export function listScheduled(
   { schedule, services }: Tenure,
   payloads: PayloadLog,
-  ask: ListScheduledRequest,
-  done: (outcome: Result<ListScheduledReply>) => void,
+  ask: RequestOf<'listScheduled'>,
+  done: (outcome: Result<ReplyOf<'listScheduled'>>) => void,
 ): void {
   const { call, topic, partition } = ask;
   const target = schedule.target({ topic, partition });
@@ -35,7 +35,10 @@ export function listScheduled(
     payloads.read(entries, (read) => done(read.ok ? ok({ ...page, batch: read.value.finish(services.crc32c) }) : read));
 }
 
-function select(target: Target | undefined, { after, id, messageIds, countMax }: ListScheduledRequest): Selection {
+function select(
+  target: Target | undefined,
+  { after, id, messageIds, countMax }: RequestOf<'listScheduled'>,
+): Selection {
   if (messageIds !== undefined) return byMessageIds(target, messageIds);
   const later = target?.waiting.from({ deliverAt: after?.deliverAt ?? 0, id: (after?.id ?? -1) + 1 }) ?? [];
   return id === undefined ? { entries: takeEntries(later, PAGE_BYTES_MAX, countMax) } : byId(later, id);

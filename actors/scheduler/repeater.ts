@@ -31,13 +31,8 @@ import {
 import { HELD } from '../../src/model/schedule.ts';
 import { quoteShort } from '../../src/model/text.ts';
 import type { Topic } from '../../src/model/topic.ts';
-import type {
-  ListRepeatsRequest,
-  RemoveRepeatRequest,
-  RepeatReport,
-  RepeatRequest,
-  RepeatsReply,
-} from '../../src/requests/repeats.ts';
+import type { RepeatReport, RepeatsReply } from '../../src/requests/calls/scheduling.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { SchedulerLimits } from './contract.ts';
@@ -89,7 +84,7 @@ export class Repeater {
     return this.#tenure.now;
   }
 
-  put(ask: RepeatRequest, topic: Topic): Outcome {
+  put(ask: RequestOf<'repeat'>, topic: Topic): Outcome {
     const { schedule, services } = this.#tenure;
     const { call, name, partition, batch, delegation, topic: _, ...timing } = ask;
     const content = this.#admit(ask, topic);
@@ -118,7 +113,7 @@ export class Repeater {
     return ok({ call, nextAt });
   }
 
-  remove({ call, topic, name, validateOnly }: RemoveRepeatRequest): Outcome {
+  remove({ call, topic, name, validateOnly }: RequestOf<'removeRepeat'>): Outcome {
     if (this.#tenure.schedule.repeats.get({ topic, name }) === undefined)
       return {
         ok: false,
@@ -131,7 +126,7 @@ export class Repeater {
     return ok({ call });
   }
 
-  list({ call, after = '' }: ListRepeatsRequest, topic: Topic): Outcome {
+  list({ call, after = '' }: RequestOf<'listRepeats'>, topic: Topic): Outcome {
     const later = this.#tenure.schedule.repeats.all().filter((one) => one.topic === topic.id && one.name > after);
     const repeats: RepeatReport[] = [];
     let bytes = 0;
@@ -196,7 +191,7 @@ export class Repeater {
 
   // ---- admission
 
-  #admit({ batch, partition }: RepeatRequest, topic: Topic): Result<MessageContent> {
+  #admit({ batch, partition }: RequestOf<'repeat'>, topic: Topic): Result<MessageContent> {
     const owned = stateRefusal(this.#tenure.services.client.metadata.documents, topic.name);
     if (owned !== null) return { ok: false, fault: owned };
     const bytesMax = repeatBytesMax(topic.settings);

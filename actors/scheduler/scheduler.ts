@@ -19,7 +19,7 @@ import type { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { CompileCron } from '../../src/model/repeat.ts';
-import type { SchedulingReply } from '../../src/requests/scheduling.ts';
+import type { SchedulingReply } from '../../src/requests/calls/scheduling.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { markInUse } from '../delivery/in-use.ts';
 import type { WithServices } from '../requests/request-context.ts';

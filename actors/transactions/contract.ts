@@ -4,7 +4,8 @@ import type { Address } from '../../runtime/actor.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/core/transaction/decide.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { HeapBudget } from '../../src/model/heap-account.ts';
-import type { InspectTransactionReply, TransactionSummary } from '../../src/requests/transactions.ts';
+import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
 import type { StateCodec } from '../state/record.ts';
 
@@ -33,7 +34,7 @@ interface ConnectionInfo {
 export type TransactionsReply =
   | ({ readonly call: 'open' | 'end' } & Writer)
   | ({ readonly call: 'join' } & Joined)
-  | { readonly call: 'inspect'; readonly report: InspectTransactionReply }
+  | { readonly call: 'inspect'; readonly report: ReplyOf<'inspectTransaction'> }
   | { readonly call: 'list'; readonly transactions: readonly TransactionSummary[] };
 
 export interface TransactionsRequest {

@@ -24,7 +24,8 @@ import { unreachable } from '../../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { takeNext } from '../../src/model/take-next.ts';
-import type { InspectTransactionReply, TransactionSummary } from '../../src/requests/transactions.ts';
+import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from '../state/log.ts';
 import type {
@@ -423,7 +424,7 @@ function listOf(all: Transactions, now: number): Extract<TransactionsReply, { re
   return { call: 'list', transactions: [...all.all()].map((one) => summaryOf(one, now)) };
 }
 
-function reportOf(one: Transaction, now: number): InspectTransactionReply {
+function reportOf(one: Transaction, now: number): ReplyOf<'inspectTransaction'> {
   const places = [...one.places.values()].map(([, topic, index]) => ({
     topic: id<TopicId>(topic),
     partition: id<PartitionIndex>(index),

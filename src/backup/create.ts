@@ -12,7 +12,8 @@ import { MIB } from '../model/limits.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
 import { quoteShort } from '../model/text.ts';
 import { isCompacted, isInternal, type Topic } from '../model/topic.ts';
-import type { Cut, ReadLogReply } from '../requests/backups.ts';
+import type { Cut } from '../requests/calls/backups.ts';
+import type { ReplyOf } from '../requests/request.ts';
 import { sha256 } from './cipher.ts';
 import { BACKUP_FORMAT, type BackedUpLog, type Manifest, objectsOf, type Piece, sizeOf } from './manifest.ts';
 import { call, inParallel, pause, type Run } from './run.ts';
@@ -188,7 +189,7 @@ class Creation {
     }
   }
 
-  #read(run: Run, { topic, log }: CutLog, offset: number, bytesMax = MIB): Promise<ReadLogReply> {
+  #read(run: Run, { topic, log }: CutLog, offset: number, bytesMax = MIB): Promise<ReplyOf<'readLog'>> {
     return call(run, { call: 'readLog', id: this.#id, topic, log, offset: brand(offset), bytesMax });
   }
 

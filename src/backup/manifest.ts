@@ -1,15 +1,7 @@
 /** The manifest of a backup: a line of JSON that lists its objects, and a line with its SHA-256. See docs/contributing/backups.md. */
 
-import {
-  anyString,
-  list,
-  natural,
-  optional,
-  type Shape,
-  struct,
-  ValidationContext,
-} from '../protocols/native/shape.ts';
-import type { LogId } from '../requests/backups.ts';
+import type { LogId } from '../requests/calls/backups.ts';
+import { anyString, list, natural, optional, type Shape, struct, ValidationContext } from '../requests/shapes/shape.ts';
 import { type Cipher, PLAIN, sha256 } from './cipher.ts';
 
 /** Format 2 adds encryption and copies of objects. A backup without them is written in format 1. */

@@ -12,7 +12,7 @@ import { type Dependent, handlesMessages, NO_ANSWER } from '../model/dependents.
 import { consumerText } from '../model/impact-text.ts';
 import { definitionOf } from '../model/named-queue.ts';
 import type { Topic } from '../model/topic.ts';
-import type { DependentsRequest } from '../requests/dependents.ts';
+import type { RequestOf } from '../requests/request.ts';
 import type { Contents } from './contents.ts';
 import { call, pause, type Run } from './run.ts';
 
@@ -98,7 +98,7 @@ function formerConsumers(backup: Contents, cluster: Cluster, source: Topic, read
 async function waitingFor(
   run: Run,
   name: string,
-  former: Pick<DependentsRequest, 'formerId'> = {},
+  former: Pick<RequestOf<'dependents'>, 'formerId'> = {},
 ): Promise<Consumer[] | null> {
   const deadline = performance.now() + run.timeoutMs;
   for (;;) {

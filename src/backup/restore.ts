@@ -13,7 +13,8 @@ import { type Impact, NO_IMPACT } from '../model/impact.ts';
 import { KIB, MIB } from '../model/limits.ts';
 import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
 import { mayExpire, type Topic } from '../model/topic.ts';
-import type { LogId, RestoreRequest } from '../requests/backups.ts';
+import type { LogId } from '../requests/calls/backups.ts';
+import type { RequestOf } from '../requests/request.ts';
 import { type BackedUpLog, type Manifest, type Piece, sizeOf } from './manifest.ts';
 import { call, inParallel, pause, type Run } from './run.ts';
 import { restoredState, STATE_BEGIN } from './state-logs.ts';
@@ -51,8 +52,8 @@ export async function restoreBackup(
   run: Run,
   { retention = true, ignoreMirrorKeys = false, dryRun = false }: RestoreOptions = {},
 ): Promise<string[]> {
-  const step = (action: RestoreRequest['action'], more: Partial<RestoreRequest>) =>
-    call(run, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RestoreRequest);
+  const step = (action: RequestOf<'restore'>['action'], more: Partial<RequestOf<'restore'>>) =>
+    call(run, { call: 'restore', action, id: manifest.id, bytes: NO_BYTES, ...more } as RequestOf<'restore'>);
   const metadata = await readMetadata(target, manifest);
   // Most refusals need not wait for the verification.
   const { keyIds = [] } = await step('check', {

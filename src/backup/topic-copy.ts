@@ -13,7 +13,7 @@ import { isControl, isTransactional, readMarker } from '../model/control.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import type { Topic } from '../model/topic.ts';
-import type { RestoreReply, RestoreRequest } from '../requests/backups.ts';
+import type { ReplyOf, RequestOf } from '../requests/request.ts';
 import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
 import { appendPieces, isVolatile } from './restore.ts';
 import { call, inParallel, type Run } from './run.ts';
@@ -39,7 +39,7 @@ export class TopicCopy {
     this.#run = run;
   }
 
-  step(action: RestoreRequest['action'], records: readonly unknown[]): Promise<RestoreReply> {
+  step(action: RequestOf<'restore'>['action'], records: readonly unknown[]): Promise<ReplyOf<'restore'>> {
     const { id, featureLevel } = this.#manifest;
     const needs = { featureLevel, batchBytes: this.#batchBytes, keyIds: [] };
     return call(this.#run, { call: 'restore', action, id, bytes: Buffer.from(JSON.stringify(records)), needs });
@@ -64,14 +64,18 @@ export class TopicCopy {
   }
 
   /** @param begun the reply to `beginTopic`. */
-  async fillTopic(topic: Topic, begun: RestoreReply): Promise<void> {
+  async fillTopic(topic: Topic, begun: ReplyOf<'restore'>): Promise<void> {
     // A node that restarts may lose records of a topic without fsync, which a second pass appends again.
     for (let pass = isVolatile(topic) ? 2 : 1; pass > 0; pass--)
       await this.fill(this.logsOf([topic]), topic.partitions, begun);
   }
 
   /** @param partitions the backup's ids of the partitions that `begun` has created. */
-  async fill(logs: readonly BackedUpLog[], partitions: readonly PartitionId[], begun: RestoreReply): Promise<void> {
+  async fill(
+    logs: readonly BackedUpLog[],
+    partitions: readonly PartitionId[],
+    begun: ReplyOf<'restore'>,
+  ): Promise<void> {
     const created = begun.into as RestoredTopic;
     await inParallel(logs, this.#run.signal, (log, signal) => {
       const into = { topic: created.id, log: created.partitions[partitions.indexOf(log.log)] as PartitionId };

@@ -9,7 +9,7 @@ import { checkRange } from '../model/batch-range.ts';
 import { Documents } from '../model/metadata/documents.ts';
 import { type Mirror, mirrorsOf } from '../model/mirror/documents.ts';
 import type { Topic } from '../model/topic.ts';
-import type { RestoreNeeds } from '../requests/backups.ts';
+import type { RestoreNeeds } from '../requests/calls/backups.ts';
 import {
   type BackedUpLog,
   BackupDamaged,

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { Admin } from '../client/admin.ts';
-import type { ClusterStatus, MoveStatus } from '../requests/cluster.ts';
+import type { ClusterStatus, MoveStatus } from '../requests/calls/cluster.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from './client.ts';
 import { type CommandContext, printResult } from './command.ts';
 import { CommandError, EXIT } from './exit.ts';

@@ -1,19 +1,19 @@
 /** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
 
 import type { AclRule, Ban, TopicMode } from '../model/access.ts';
-import type { AlterUserRequest, AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
-import type { DelegationsReply, DelegationsRequest } from '../requests/delegations.ts';
+import type { DelegationReport, Findings } from '../model/delegations.ts';
+import type { AuditEntry, TopicAccess, UserDescription, UserOptions } from '../requests/calls/access.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { CALL_OPTIONS, checkOptions } from './option-check.ts';
 
-export type UserOptions = Pick<AlterUserRequest, 'password' | 'passwordHash' | 'signingKey' | 'admin' | 'graceMs'>;
+export type { UserOptions };
 
 /** By default a rule allows, from any address, on the topic with exactly this name. */
 export type RuleOptions = Pick<AclRule, 'user' | 'action' | 'name'> & Partial<AclRule>;
 
-export type DelegationSelection = Pick<DelegationsRequest, 'type' | 'name'>;
-export type Delegations = Omit<DelegationsReply, 'call'>;
+export type DelegationSelection = Partial<Pick<DelegationReport, 'type' | 'name'>>;
+export type Delegations = Findings;
 
 const withDefaults = (rule: RuleOptions): AclRule => ({
   effect: 'allow',

@@ -11,6 +11,7 @@ import type {
   SetAsideSelection,
 } from '../model/connectors.ts';
 import type { Dependents } from '../model/dependents.ts';
+import type { TopicPartitions as GroupPartitions, GroupSummary, Lag } from '../model/group.ts';
 import type { GroupLimits } from '../model/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
@@ -18,15 +19,10 @@ import type { Impact } from '../model/impact.ts';
 import { NO_THROTTLE } from '../model/metadata/throttles.ts';
 import type { PluginAction, PluginStatus } from '../model/plugins.ts';
 import { TOPIC_SETTING_NAMES, type Topic, type TopicSettings } from '../model/topic.ts';
-import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/cluster.ts';
-import type {
-  DescribeGroupReply,
-  DescribeTopicReply,
-  GroupPartitions,
-  GroupSummary,
-  Lag,
-  NodeReply,
-} from '../requests/request.ts';
+import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/calls/cluster.ts';
+import type { NodeDescription } from '../requests/calls/node.ts';
+import type { TopicDescription } from '../requests/calls/topics.ts';
+import type { ReplyOf } from '../requests/request.ts';
 import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
 import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
@@ -68,12 +64,12 @@ export interface GroupPartition extends TopicPartition {
 }
 
 /** A consumer group's members and progress. */
-export interface GroupDescription extends Omit<DescribeGroupReply, 'call' | 'partitions' | 'members'> {
+export interface GroupDescription extends Omit<ReplyOf<'describeGroup'>, 'call' | 'partitions' | 'members'> {
   readonly members: readonly GroupMember[];
   readonly partitions: readonly GroupPartition[];
 }
 
-export interface GroupMember extends Omit<DescribeGroupReply['members'][number], 'owned' | 'target'> {
+export interface GroupMember extends Omit<ReplyOf<'describeGroup'>['members'][number], 'owned' | 'target'> {
   /** The partitions that the member has. */
   readonly owned: readonly TopicPartition[];
   /** The partitions that it will have once the rebalance has finished. */
@@ -207,7 +203,7 @@ export class Admin {
   }
 
   /** Returns the topic with each partition's offsets, size and damaged ranges. */
-  async describeTopic(name: string, options: CallOptions = {}): Promise<Omit<DescribeTopicReply, 'call'>> {
+  async describeTopic(name: string, options: CallOptions = {}): Promise<TopicDescription> {
     checkOptions(this.#connection.reporter, 'admin.describeTopic()', options, CALL_OPTIONS);
     const { call: _, ...description } = await this.#connection.call({ call: 'describeTopic', name }, options);
     return description;
@@ -413,7 +409,7 @@ export class Admin {
   }
 
   /** Returns the node's identity, shard states and storage status. */
-  async node(options: CallOptions = {}): Promise<Omit<NodeReply, 'call'>> {
+  async node(options: CallOptions = {}): Promise<NodeDescription> {
     checkOptions(this.#connection.reporter, 'admin.node()', options, CALL_OPTIONS);
     const { call: _, ...node } = await this.#connection.call({ call: 'node' }, options);
     return node;

@@ -13,6 +13,7 @@ export type {
 } from '../model/connectors.ts';
 export type { DelegationReport } from '../model/delegations.ts';
 export type { Dependent, Dependents } from '../model/dependents.ts';
+export type { GroupSummary, Lag } from '../model/group.ts';
 export type { GroupLimits } from '../model/group-limits.ts';
 export type { ConsumerKind, Effect, Impact } from '../model/impact.ts';
 export type { ActorAlarm, ActorFailure, ActorSnapshot } from '../model/keyed-actors.ts';
@@ -29,7 +30,7 @@ export type {
 export type { MirrorSpec } from '../model/mirror/spec.ts';
 export type { Backoff, MessageState, QueueSettings, QueueTotals } from '../model/queue.ts';
 export type { Topic, TopicSettings } from '../model/topic.ts';
-export type { AuditEntry, TopicAccess, UserDescription } from '../requests/access.ts';
+export type { AuditEntry, TopicAccess, UserDescription } from '../requests/calls/access.ts';
 export type {
   ActorStatus,
   ClusterStatus,
@@ -37,9 +38,9 @@ export type {
   NodeStatus,
   NodeTree,
   PartitionGroupStatus,
-} from '../requests/cluster.ts';
-export type { Acks, GroupSummary, Lag } from '../requests/request.ts';
-export type { Undoable } from '../requests/undo.ts';
+} from '../requests/calls/cluster.ts';
+export type { Acks } from '../requests/calls/produce.ts';
+export type { Undoable } from '../requests/calls/undo.ts';
 export { Access, type DelegationSelection, type Delegations, type RuleOptions, type UserOptions } from './access.ts';
 export {
   type ActorAskOptions,

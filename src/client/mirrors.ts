@@ -1,7 +1,7 @@
 /** Manages mirrors: continuous copies of another cluster's topics with the same offsets. */
 import type { MirrorPreview, MirrorResults } from '../model/mirror/reports.ts';
 import { type MirrorAction, type MirrorOptions, type MirrorSpec, SPEC_NAMES } from '../model/mirror/spec.ts';
-import { COMMITTING } from '../requests/mirrors.ts';
+import { COMMITTING } from '../requests/calls/mirrors.ts';
 import { CallboardError, toError } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';

@@ -1,7 +1,7 @@
 /** Takes back deletions, purges, resets and shortened retentions. */
 
 import { type Impact, NO_IMPACT } from '../model/impact.ts';
-import type { Undoable } from '../requests/undo.ts';
+import type { Undoable } from '../requests/calls/undo.ts';
 import type { CallOptions, DryRunOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { validating } from './operations/operation.ts';

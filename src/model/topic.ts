@@ -466,7 +466,7 @@ const TABLE = {
 type Name = keyof TopicSettings;
 export type DefaultedSetting = { [K in Name]: 'default' extends keyof (typeof TABLE)[K] ? K : never }[Name];
 
-/** All that is declared about a setting, apart from its shape in src/protocols/native/common-shapes.ts. */
+/** All that is declared about a setting, apart from its shape in src/requests/shapes/common.ts. */
 export const TOPIC_SETTINGS: Table = TABLE;
 export const TOPIC_SETTING_NAMES = Object.keys(TABLE) as readonly Name[];
 export const DEFAULTED_SETTINGS = TOPIC_SETTING_NAMES.filter((name) => 'default' in TABLE[name]) as DefaultedSetting[];

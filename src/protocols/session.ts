@@ -3,8 +3,9 @@
  * for the connection to perform. It has no access to the clock or the socket.
  */
 import type { Fault, Result } from '../model/faults.ts';
-import type { SessionAccess } from '../requests/access.ts';
-import type { ProduceReply, ProduceRequest, RefusedReply, Reply, Request, TopicKey } from '../requests/request.ts';
+import type { ProduceReply, ProduceRequest, TopicKey } from '../requests/calls/produce.ts';
+import type { RefusedReply, Reply, Request } from '../requests/request.ts';
+import type { SessionAccess } from '../requests/session-access.ts';
 import type { FrameSplitter } from './frame-assembler.ts';
 
 /** An action for the connection, performed in order. `frame` is the number passed to {@link ProtocolSession.take}. */

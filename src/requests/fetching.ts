@@ -7,7 +7,8 @@ import { assert } from '../model/assert.ts';
 import type { Fault, FaultCode } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
 import { KIB } from '../model/limits.ts';
-import type { AbortedRecords, FetchReply, FetchRequest } from './request.ts';
+import type { AbortedRecords } from './calls/fetch.ts';
+import type { ReplyOf, RequestOf } from './request.ts';
 import type { PartitionInEpoch, TopicIdPartition } from './topic-id-partition.ts';
 
 /** Maximum concurrent reads per session. Each may return a batch of any size, whatever its limit. */
@@ -91,7 +92,7 @@ export type FetchEffect<Hold> =
   | {
       readonly type: 'answer';
       readonly token: number;
-      readonly parts: FetchReply['parts'];
+      readonly parts: ReplyOf<'fetch'>['parts'];
       readonly holds: readonly Hold[];
       /** Size of the records that were collected, including any that are withheld. */
       readonly heldBytes: number;
@@ -109,7 +110,7 @@ export interface Records {
   readonly scannedBytes?: number;
 }
 
-type Part = FetchReply['parts'][number];
+type Part = ReplyOf<'fetch'>['parts'][number];
 
 /** The fetch in progress. */
 interface Fetch<Hold> {
@@ -117,7 +118,7 @@ interface Fetch<Hold> {
   readonly bytesMin: number;
   readonly bytesMax: number;
   /** Which partitions without records to include in the response. */
-  readonly ends: FetchRequest['ends'];
+  readonly ends: RequestOf<'fetch'>['ends'];
   readonly strictLimits: boolean;
   /** The maximum wait has elapsed. */
   expired: boolean;
@@ -151,7 +152,7 @@ export class FetchSession<Hold> {
   readonly #recheck: (partition: FetchPartition) => Fault | null;
   #fetch: Fetch<Hold> | null = null;
   /** The next fetch. Queuing it expires the current one. */
-  #queued: { readonly token: number; readonly request: FetchRequest } | null = null;
+  #queued: { readonly token: number; readonly request: RequestOf<'fetch'> } | null = null;
   /** Sequence number of the current fetch. */
   #number = 0;
   #reads = 0;
@@ -186,7 +187,7 @@ export class FetchSession<Hold> {
    * Starts a fetch; its response carries `token`. A fetch that is still waiting completes at once with what it has.
    * Returns false if another fetch is already queued.
    */
-  fetch(token: number, request: FetchRequest): boolean {
+  fetch(token: number, request: RequestOf<'fetch'>): boolean {
     if (this.#fetch === null) {
       this.#start(token, request);
       return true;
@@ -336,7 +337,7 @@ export class FetchSession<Hold> {
     if (queued !== null) this.effects.push({ type: 'answer', token: queued.token, parts: [], holds: [], heldBytes: 0 });
   }
 
-  #start(token: number, request: FetchRequest): void {
+  #start(token: number, request: RequestOf<'fetch'>): void {
     for (const topicPartition of request.drop) this.#drop(keyOf(topicPartition));
     this.#setIsolation(request.uncommitted ?? false);
     for (const added of request.add) this.#add(added);
@@ -380,7 +381,7 @@ export class FetchSession<Hold> {
     this.#pendingErrors.delete(key);
   }
 
-  #add(added: FetchRequest['add'][number]): void {
+  #add(added: RequestOf<'fetch'>['add'][number]): void {
     const key = keyOf(added);
     this.#drop(key);
     const entry = new FetchPartition(added, added.offset, added.bytesMax);

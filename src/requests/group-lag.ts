@@ -1,5 +1,5 @@
 /** Sums the lag of a group's partitions by topic. */
-import type { DescribeGroupReply } from './groups.ts';
+import type { ReplyOf } from './request.ts';
 
 export interface TopicLag {
   readonly topic: string;
@@ -8,7 +8,7 @@ export interface TopicLag {
 }
 
 /** Null if a partition did not respond. Partitions without a committed offset have no lag. */
-export function lagByTopic({ partitions }: DescribeGroupReply): TopicLag[] | null {
+export function lagByTopic({ partitions }: ReplyOf<'describeGroup'>): TopicLag[] | null {
   const topics = new Map<string, TopicLag>();
   for (const { topicName: topic, lag, end } of partitions) {
     if (end < 0) return null;

@@ -9,7 +9,7 @@ import type { GroupSummary } from '../model/group.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Sample } from '../model/metrics.ts';
-import type { AuditEntry } from './access.ts';
+import type { AuditEntry } from './calls/access.ts';
 import type { TopicLag } from './group-lag.ts';
 import type { ControlRequest, Reply } from './request.ts';
 

@@ -19,10 +19,10 @@ import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topic.t
 import type { Ask } from '../plugins/broker.ts';
 import type { ActorAddress } from '../plugins/index.ts';
 import { buildBatch, runsOf, toBuffer } from '../plugins/worker/records.ts';
-import type { CommittedRequest } from '../requests/groups.ts';
+import type { RequestOf } from '../requests/request.ts';
 
 /** The only request to a group's coordinator: that for its committed offsets. */
-type OffsetsRequest = { readonly type: 'ask'; readonly ask: CommittedRequest };
+type OffsetsRequest = { readonly type: 'ask'; readonly ask: RequestOf<'committed'> };
 type Request =
   | OffsetsRequest
   | BatcherRequest

@@ -11,7 +11,6 @@ import { assert } from '../../src/model/assert.ts';
 import { hasValidCrc } from '../../src/model/batch.ts';
 import { FRAME_BYTES_MAX } from '../../src/model/limits.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
-import { HELLO_KIND } from '../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import {
   buildFrame,
@@ -21,6 +20,7 @@ import {
   openFrame,
   RESPONSE_BIT,
 } from '../../src/protocols/native/frame.ts';
+import { HELLO_KIND } from '../../src/protocols/native/hello.ts';
 import { JOURNAL_RING_BYTES, RingFile } from './ceiling-log.ts';
 import { Partition } from './ceiling-partition.ts';
 import { type Client, type Send, serve } from './ceiling-server.ts';

@@ -7,7 +7,7 @@ import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/mo
 import { MIB } from '../../src/model/limits.ts';
 import { encodeRequest } from '../../src/protocols/native/codec.ts';
 import type { Frame } from '../../src/protocols/native/frame.ts';
-import type { FetchRequest } from '../../src/requests/request.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { type Batch, batchOfSize } from './batches.ts';
 import type { ConsumeJob } from './job.ts';
 import { assertDone, Link } from './link.ts';
@@ -54,7 +54,7 @@ class Consumer {
       offset: from,
       bytesMax: PARTITION_BYTES_MAX,
     }));
-    const request: FetchRequest = {
+    const request: RequestOf<'fetch'> = {
       call: 'fetch',
       session: this.#session,
       add: rewinds ? add : [],

@@ -3,7 +3,7 @@
  * persist; an unacknowledged one may or may not take effect.
  */
 import type { Topic } from '../../src/model/topic.ts';
-import type { Request, TopicsReply } from '../../src/requests/request.ts';
+import type { ReplyOf, Request } from '../../src/requests/request.ts';
 import type { Outcome } from '../../src/testing/simulation/client.ts';
 import { CALL_MS_MAX, failureOf, Workload } from './workload.ts';
 
@@ -84,7 +84,7 @@ export class Admin extends Workload {
     this.#request({ call: 'topics' }, (outcome) => {
       if (failureOf(outcome, 'topics') !== null) return;
       this.checker.acked += 1;
-      const { topics } = (outcome as { readonly reply: TopicsReply }).reply;
+      const { topics } = (outcome as { readonly reply: ReplyOf<'topics'> }).reply;
       for (const [name, known] of this.#topics) this.#compare(name, known, topics);
     });
   }

@@ -11,7 +11,7 @@ import { LEADER_EPOCH } from '../../src/protocols/kafka/broker-constants.ts';
 import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
-import type { CommittedReply } from '../../src/requests/request.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import { breachOfEpoch } from './fetches/epoch-rule.ts';
 import { KafkaWorkload } from './kafka-workload.ts';
@@ -149,7 +149,7 @@ export class CommittedReader extends KafkaWorkload {
     }
     this.client.call({ call: 'committed', group }, CALL_MS_MAX, (outcome) => {
       if (failureOf(outcome, 'committed') === null) {
-        const { parts } = (outcome as { readonly reply: CommittedReply }).reply;
+        const { parts } = (outcome as { readonly reply: ReplyOf<'committed'> }).reply;
         const place = this.#transactionChecker.source;
         const found = parts.find((part) => part.topic === place?.topic.id && part.partition === place.partition);
         this.#transactionChecker.committed(group, found?.offset ?? -1);

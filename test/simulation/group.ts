@@ -2,14 +2,10 @@
  * A simulated native-protocol group member that joins, heartbeats and commits. It does not fetch: it derives offsets
  * from the end offsets that readers observed.
  */
+
+import type { TopicPartitions as GroupPartitions } from '../../src/model/group.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
-import type {
-  CommitReply,
-  CommittedReply,
-  GroupPartitions,
-  HeartbeatReply,
-  HeartbeatRequest,
-} from '../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import type { OwnershipChecker } from './ownership-checker.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
@@ -75,14 +71,14 @@ export class Member extends Workload {
       rebalanceMs: REBALANCE_MS,
       waitMs: 0,
     } as const;
-    const request: HeartbeatRequest =
+    const request: RequestOf<'heartbeat'> =
       this.#epoch === 0 ? { ...who, ...joining } : { ...who, ...owned, waitMs: this.random.below(5_000) };
     const asked = this.now();
     this.#inFlight += 1;
     this.client.call(request, request.waitMs + CALL_MS_MAX, (outcome) => {
       this.#inFlight -= 1;
       const rejection = failureOf(outcome, 'heartbeat');
-      if (rejection === null) this.#onResponse((outcome as { readonly reply: HeartbeatReply }).reply, asked);
+      if (rejection === null) this.#onResponse((outcome as { readonly reply: ReplyOf<'heartbeat'> }).reply, asked);
       else {
         // The heartbeat may not have arrived, so report the owned partitions again.
         this.#ownedChanged = true;
@@ -100,7 +96,7 @@ export class Member extends Workload {
     this.#options.owners.holdsNothing(this.#options.group, this.#member, this.#member);
   }
 
-  #onResponse(reply: HeartbeatReply, asked: number): void {
+  #onResponse(reply: ReplyOf<'heartbeat'>, asked: number): void {
     this.checker.acked += 1;
     this.#epoch = reply.epoch;
     this.#assigned(reply);
@@ -108,7 +104,7 @@ export class Member extends Workload {
     owners.holds(group, this.#member, this.#member, this.held, asked + SESSION_MS);
   }
 
-  #assigned({ assignment }: HeartbeatReply): void {
+  #assigned({ assignment }: ReplyOf<'heartbeat'>): void {
     if (assignment === undefined) return;
     const given = new Set(
       assignment.flatMap(({ topic, partitions }) =>
@@ -150,7 +146,7 @@ export class Member extends Workload {
     const { group } = this.#options;
     this.client.call({ call: 'committed', group }, CALL_MS_MAX, (outcome) => {
       if (failureOf(outcome, 'committed') !== null) return;
-      const { parts } = (outcome as { readonly reply: CommittedReply }).reply;
+      const { parts } = (outcome as { readonly reply: ReplyOf<'committed'> }).reply;
       this.checker.acked += 1;
       for (const place of this.#options.places) {
         const part = parts.find(({ topic, partition }) => topic === place.topic.id && partition === place.partition);
@@ -181,7 +177,7 @@ export class Member extends Workload {
       const rejection = failureOf(outcome, 'commit');
       if (rejection !== null) this.trace(`${this.name}: ${rejection} to a commit`);
       if (rejection !== null) return;
-      const reply = (outcome as { readonly reply: CommitReply }).reply;
+      const reply = (outcome as { readonly reply: ReplyOf<'commit'> }).reply;
       this.checker.acked += 1;
       reply.parts.forEach(({ fault }, index) => {
         const { place, offset } = offsets[index] as { place: PartitionHistory; offset: number };

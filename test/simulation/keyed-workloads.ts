@@ -9,7 +9,8 @@ import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { openRecords } from '../../src/model/record.ts';
-import type { FetchReply, FetchRequest, OffsetsReply, ProduceReply } from '../../src/requests/request.ts';
+import type { ProduceReply } from '../../src/requests/calls/produce.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { KeyedHistory, Pass } from './keyed.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 
@@ -165,7 +166,8 @@ export class KeyedReader extends Workload {
     const parts = (['begin', 'end'] as const).map((at) => ({ topic: topic.id, partition, at }));
     this.#pass = this.#history.begin();
     this.client.call({ call: 'offsets', parts }, CALL_MS_MAX, (outcome) => {
-      const found = failureOf(outcome, 'offsets') === null ? (outcome as { reply: OffsetsReply }).reply.parts : [];
+      const found =
+        failureOf(outcome, 'offsets') === null ? (outcome as { reply: ReplyOf<'offsets'> }).reply.parts : [];
       const [begin, end] = found;
       if (begin === undefined || end === undefined || 'fault' in begin || 'fault' in end) this.#start(0);
       else {
@@ -182,7 +184,7 @@ export class KeyedReader extends Workload {
     if (this.#connection !== this.client.connection) this.#session = 0;
     const request = { call: 'fetch', session: this.#session, add, drop: this.#drop(), ...FETCH } as const;
     this.client.call(request, CALL_MS_MAX, (outcome) => {
-      const reply = failureOf(outcome, 'fetch') === null ? (outcome as { reply: FetchReply }).reply : null;
+      const reply = failureOf(outcome, 'fetch') === null ? (outcome as { reply: ReplyOf<'fetch'> }).reply : null;
       const part = reply?.parts.find((one) => one.topic === topic.id && one.partition === partition);
       this.#session = reply?.session ?? 0;
       this.#connection = this.client.connection;
@@ -198,7 +200,7 @@ export class KeyedReader extends Workload {
   }
 
   /** The other partitions, to be removed from an existing fetch session. */
-  #drop(): FetchRequest['drop'] {
+  #drop(): RequestOf<'fetch'>['drop'] {
     if (this.#session === 0) return [];
     const others = this.#histories.filter((history) => history !== this.#history);
     return others.map(({ place }) => ({ topic: place.topic.id, partition: place.partition }));

@@ -4,7 +4,7 @@
  */
 import { type BatchProducer, SEQUENCE_MAX } from '../../src/model/batch.ts';
 import type { Offset } from '../../src/model/ids.ts';
-import type { ProduceReply, ProduceRequest } from '../../src/requests/request.ts';
+import type { ProduceReply, ProduceRequest } from '../../src/requests/calls/produce.ts';
 import type { Outcome } from '../../src/testing/simulation/client.ts';
 import type { PartitionHistory } from './checker.ts';
 import { batchOf, bytesIn, CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';

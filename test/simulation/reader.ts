@@ -8,11 +8,11 @@ import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { openRecords } from '../../src/model/record.ts';
-import type { FetchReply, FetchRequest, OffsetsReply } from '../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';
 
-type Part = FetchReply['parts'][number];
+type Part = ReplyOf<'fetch'>['parts'][number];
 
 interface Cursor {
   readonly place: PartitionHistory;
@@ -75,7 +75,7 @@ export class Reader extends Workload {
     const needsSeek = this.#session === 0 ? this.#cursors : this.#cursors.filter((cursor) => cursor.needsSeek);
     const added = needsSeek.filter(({ place, asking }) => !place.deleted && !asking);
     const waitMs = this.random.below(this.#options.waitMs + 1);
-    const request: FetchRequest = {
+    const request: RequestOf<'fetch'> = {
       call: 'fetch',
       session: this.#session,
       add: added.map(({ place, position }) => ({
@@ -95,7 +95,7 @@ export class Reader extends Workload {
       const rejection = failureOf(outcome, 'fetch');
       if (rejection === null) {
         for (const cursor of added) cursor.needsSeek = false;
-        this.#onResponse((outcome as { readonly reply: FetchReply }).reply, asked);
+        this.#onResponse((outcome as { readonly reply: ReplyOf<'fetch'> }).reply, asked);
       } else this.#onError(rejection);
       this.later(5, this.#options.last === true ? 50 : 7_000, () => this.begin());
     });
@@ -109,7 +109,7 @@ export class Reader extends Workload {
     this.client.leave(false);
   }
 
-  #onResponse({ session, parts }: FetchReply, asked: number): void {
+  #onResponse({ session, parts }: ReplyOf<'fetch'>, asked: number): void {
     this.#session = session;
     this.#connection = this.client.connection;
     for (const part of parts) this.#part(part, asked);
@@ -155,7 +155,7 @@ export class Reader extends Workload {
     this.client.call({ call: 'offsets', parts: [part] }, CALL_MS_MAX, (outcome) => {
       cursor.asking = false;
       if (failureOf(outcome, 'offsets') !== null) return;
-      const [found] = (outcome as { readonly reply: OffsetsReply }).reply.parts;
+      const [found] = (outcome as { readonly reply: ReplyOf<'offsets'> }).reply.parts;
       if (found === undefined || 'fault' in found) return;
       if (found.offset > cursor.position) {
         this.checker.begins(place, found.offset);

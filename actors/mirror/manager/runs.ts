@@ -1,6 +1,7 @@
 /** Runs actions that may outlast a request. The client asks again for as long as it wants the outcome. */
 import { fault } from '../../../src/model/faults.ts';
-import { COMMITTING, type MirrorReply } from '../../../src/requests/mirrors.ts';
+import { COMMITTING } from '../../../src/requests/calls/mirrors.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { freshUuid } from '../../uuid.ts';
 import { MirrorError, type MirrorHost } from '../host.ts';
@@ -36,7 +37,7 @@ export class Runs {
     this.#host = host;
   }
 
-  *start(make: (run: Run) => Task<unknown>): Task<MirrorReply> {
+  *start(make: (run: Run) => Task<unknown>): Task<ReplyOf<'mirror'>> {
     const { context } = this.#host;
     for (const [id, { wantedUntil }] of this.#runs)
       if (wantedUntil + KEPT_MS < context.monotonic()) this.#runs.delete(id);
@@ -63,7 +64,7 @@ export class Runs {
     return yield* this.wait(id);
   }
 
-  *wait(id: string): Task<MirrorReply> {
+  *wait(id: string): Task<ReplyOf<'mirror'>> {
     const running = this.#runs.get(id);
     if (!running?.outcome) throw new MirrorError(fault('UNAVAILABLE', 'a failover has interrupted the command'));
     running.wantedUntil = this.#host.context.monotonic() + POLL_MS;

@@ -13,7 +13,7 @@ import { coordinatorOfPartition } from '../../../src/model/queue.ts';
 import { UNACKED_MAX } from '../../../src/model/queue-settings.ts';
 import { fnv1a } from '../../../src/model/text.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { QueueReply, QueueRequest } from '../../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Task } from '../../messaging/task.ts';

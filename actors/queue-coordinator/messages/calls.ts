@@ -8,14 +8,9 @@ import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
 import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
-import type {
-  BrowseRequest,
-  ChangeMessageRequest,
-  FindJobsRequest,
-  MessageRequest,
-  QueueReply,
-  SettleRequest,
-} from '../../../src/requests/queues.ts';
+import type { MessageRequest } from '../../../src/requests/calls/queue-messages.ts';
+import type { QueueReply } from '../../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
 import type { JobHooks } from '../engine.ts';
@@ -95,7 +90,7 @@ export class MessageCalls implements JobHooks {
   // ---- requests
 
   /** Leaves each lease half of its remaining time. */
-  settleJobs(queue: Queue, request: SettleRequest, caller: Caller): void {
+  settleJobs(queue: Queue, request: RequestOf<'settle'>, caller: Caller): void {
     const engine = this.#engine;
     const msMax = (): number =>
       request.settlements.reduce(
@@ -131,7 +126,7 @@ export class MessageCalls implements JobHooks {
     refuseIf(recheck() ?? (principal && denyIndirect(security, principal, rights)));
   }
 
-  *#browse(queue: Queue, request: BrowseRequest, caller: Caller): Task<QueueReply> {
+  *#browse(queue: Queue, request: RequestOf<'browseQueue'>, caller: Caller): Task<QueueReply> {
     if (request.among?.length === 0 && request.state !== undefined)
       return { call: request.call, messages: [], count: yield* this.#countUnstored(queue, request.state) };
     const { name } = queue.ref;
@@ -185,7 +180,7 @@ export class MessageCalls implements JobHooks {
     return { ids, scheduled, holders, routed };
   }
 
-  *#find(queue: Queue, request: FindJobsRequest, caller: Caller, isSecondLook = false): Task<QueueReply> {
+  *#find(queue: Queue, request: RequestOf<'findJobs'>, caller: Caller, isSecondLook = false): Task<QueueReply> {
     const { call, ids: wanted } = request;
     const engine = this.#engine;
     const { ids, scheduled, holders, routed } = yield* this.#locate(queue, wanted);
@@ -246,7 +241,7 @@ export class MessageCalls implements JobHooks {
     return message ? { ...plainlyHeld(message, 'waiting'), run: runOf(client.topics, message) } : undefined;
   }
 
-  *#change(queue: Queue, request: ChangeMessageRequest, caller: Caller): Task<QueueReply> {
+  *#change(queue: Queue, request: RequestOf<'changeMessage'>, caller: Caller): Task<QueueReply> {
     const engine = this.#engine;
     const { call, action, id, position } = request;
     if (id !== undefined) {
@@ -266,7 +261,12 @@ export class MessageCalls implements JobHooks {
     return finished && holders?.get(id)?.some(isUnfinished) ? ['running', ...finished] : finished;
   }
 
-  #changeAt(queue: Queue, { action, undo }: ChangeMessageRequest, position: number, caller: Caller): Task<boolean> {
+  #changeAt(
+    queue: Queue,
+    { action, undo }: RequestOf<'changeMessage'>,
+    position: number,
+    caller: Caller,
+  ): Task<boolean> {
     const recheck = (): void => this.#recheck(queue, caller);
     return action === 'retry'
       ? retryHeld(this.#engine, queue, position, recheck)
@@ -274,7 +274,7 @@ export class MessageCalls implements JobHooks {
   }
 
   /** An id has two unfinished jobs if one waits behind the other. The later one goes first, so that it does not start. */
-  *#changeJob(queue: Queue, request: ChangeMessageRequest, id: string, caller: Caller): Task<boolean> {
+  *#changeJob(queue: Queue, request: RequestOf<'changeMessage'>, id: string, caller: Caller): Task<boolean> {
     const { action } = request;
     const engine = this.#engine;
     const located = yield* this.#locate(queue, [id]);
@@ -303,7 +303,11 @@ export class MessageCalls implements JobHooks {
   }
 }
 
-function isSubjectOf(action: ChangeMessageRequest['action'], { state, entry }: Holder, { window }: Queue): boolean {
+function isSubjectOf(
+  action: RequestOf<'changeMessage'>['action'],
+  { state, entry }: Holder,
+  { window }: Queue,
+): boolean {
   const slot = window.get(entry.position);
   if (state === 'failed') return action === 'retry' ? slot !== undefined : slot?.state === 'parked';
   if (action === 'retry') return state === 'delayed' || state === 'retrying';

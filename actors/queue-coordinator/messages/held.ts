@@ -10,7 +10,7 @@ import { fault } from '../../../src/model/faults.ts';
 import { JOB } from '../../../src/model/job.ts';
 import type { PublishedMessage, StoredMessage } from '../../../src/model/message.ts';
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
-import type { BrowseRequest } from '../../../src/requests/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import { browse, lookupEntry } from '../browsing.ts';
@@ -137,7 +137,7 @@ export function* locateHeld(engine: Reads, queue: Queue, position: number): Task
 export function* listHeld(
   engine: Reads,
   queue: Queue,
-  { state, from: start, messagesMax }: BrowseRequest,
+  { state, from: start, messagesMax }: RequestOf<'browseQueue'>,
 ): Task<{ messages: HeldMessage[]; next?: number }> {
   const { window } = queue;
   const from = state === undefined && messagesMax === 1 && start > 0 ? yield* locateHeld(engine, queue, start) : start;

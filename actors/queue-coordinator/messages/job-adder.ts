@@ -16,7 +16,8 @@ import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
 import { textHeader } from '../../../src/model/properties.ts';
-import type { AddJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
+import type { QueueReply } from '../../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Caller } from '../consumers.ts';
 import type { Commits, Moves } from '../roles.ts';
@@ -46,7 +47,7 @@ const JOB_BYTES = 600;
 const MOVE_RETRY_MS = 5;
 const MOVE_MS_MAX = 5_000;
 
-const bytesOf = ({ messages }: AddJobsRequest): number =>
+const bytesOf = ({ messages }: RequestOf<'addJobs'>): number =>
   messages.reduce((sum, message) => sum + JOB_BYTES + contentBytes(message), 0);
 
 export class JobAdder {
@@ -68,7 +69,7 @@ export class JobAdder {
     intake.onDuplicate = (queue, token, holder) => this.#refused.get(queue)?.set(token, holder);
   }
 
-  add(queue: Queue, request: AddJobsRequest, { commit, ...rest }: Caller): void {
+  add(queue: Queue, request: RequestOf<'addJobs'>, { commit, ...rest }: Caller): void {
     const bytes = bytesOf(request);
     if (this.#bytes > 0 && (this.#bytes + bytes > WAITING_BYTES_MAX || this.#engine.full)) {
       rest.respond(fault('OVERLOADED', 'too many jobs are waiting to be added'));
@@ -95,7 +96,7 @@ export class JobAdder {
 
   *#admit(
     queue: Queue,
-    { topic: topicId, messages, delaysMs, origin = BROKER_ORIGIN }: AddJobsRequest,
+    { topic: topicId, messages, delaysMs, origin = BROKER_ORIGIN }: RequestOf<'addJobs'>,
   ): Task<NewJob[]> {
     const { client, state } = this.#engine;
     if (client.topics.get(topicId) === undefined) yield* wait((then) => client.topics.refresh(topicId, () => then()));

@@ -27,7 +27,8 @@ import { retryTopicOf } from '../../../src/model/named-queue.ts';
 import { isOrdered } from '../../../src/model/ordered-topics.ts';
 import { headerBytes, headerNumber } from '../../../src/model/properties.ts';
 import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
-import type { ConfirmJobsRequest, QueueReply } from '../../../src/requests/queues.ts';
+import type { QueueReply } from '../../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -301,7 +302,7 @@ export class JobIntake implements Screen {
   }
 
   /** Tells a client what has become of its records. Unless an id was in the table, that needs no commit. */
-  confirm(queue: Queue, request: ConfirmJobsRequest, caller: Caller, hasWaited = false): void {
+  confirm(queue: Queue, request: RequestOf<'confirmJobs'>, caller: Caller, hasWaited = false): void {
     const engine = this.#engine;
     const { topic, partition, offsets } = request;
     const log = engine.client.topics.get(topic)?.partitions[partition];

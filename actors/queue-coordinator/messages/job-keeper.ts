@@ -22,8 +22,8 @@ import {
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
 import { coordinatorOfPartition, type PartitionQueueRef, type QueueReport } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { FindMessagesRequest } from '../../../src/requests/lookup.ts';
-import type { KeptQuery } from '../../../src/requests/queues.ts';
+import type { KeptQuery } from '../../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import type { PartitionReply } from '../../delivery/broker-client.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
@@ -223,7 +223,7 @@ function* findMarkers(engine: Queues, queue: Queue, end: number): Task<Set<numbe
   const indexed = topics.get(topic)?.settings.keyIndex === true;
   const markers = new Set<number>();
   for (let offset: Offset | undefined = id(queue.report(end, []).start); offset !== undefined; ) {
-    const query: FindMessagesRequest = {
+    const query: RequestOf<'findMessages'> = {
       call: 'findMessages',
       topic,
       partition,

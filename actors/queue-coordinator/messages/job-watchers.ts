@@ -12,7 +12,8 @@ import { JOB, JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../../src/model/jo
 import { MIB } from '../../../src/model/limits.ts';
 import type { RecordLocation } from '../../../src/model/message.ts';
 import type { HeldMessage, MessageState } from '../../../src/model/queue.ts';
-import type { AwaitJobsRequest, JobPlace } from '../../../src/requests/queues.ts';
+import type { JobPlace } from '../../../src/requests/calls/queue-messages.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task } from '../../messaging/task.ts';
 import { IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import type { Caller } from '../consumers.ts';
@@ -71,7 +72,7 @@ export class JobWatchers {
   }
 
   /** The watcher's earlier poll ends at once. */
-  poll(queue: Queue, request: AwaitJobsRequest, caller: Caller): void {
+  poll(queue: Queue, request: RequestOf<'awaitJobs'>, caller: Caller): void {
     const engine = this.#engine;
     const audience = this.#audiences.get(queue) ?? newAudience(queue);
     const known = audience.watchers.get(request.watcher);
@@ -226,7 +227,7 @@ const newAudience = (queue: Queue): Audience => ({
   isChecking: false,
 });
 
-const newWatcher = ({ watcher, reports }: AwaitJobsRequest, { principal }: Caller): Watcher => ({
+const newWatcher = ({ watcher, reports }: RequestOf<'awaitJobs'>, { principal }: Caller): Watcher => ({
   id: watcher,
   user: principal?.user,
   wantsReports: reports,

@@ -14,7 +14,7 @@ import {
   type MessageState,
   type PartitionQueueRef,
 } from '../../../src/model/queue.ts';
-import type { KeptQuery } from '../../../src/requests/queues.ts';
+import type { KeptQuery } from '../../../src/requests/calls/queues.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, type Task } from '../../messaging/task.ts';
 import { type QueueCoordinatorRequest, type QueueCoordinatorResponse, queueCoordinatorAddress } from '../contract.ts';

@@ -13,8 +13,7 @@ import { isForeign, JOBS_PER_REQUEST_MAX, ownIdOf, resultsTopicOf, tokenOf } fro
 import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
 import { Records } from '../../../src/model/record.ts';
 import { HELD, type ScheduleHandle } from '../../../src/model/schedule.ts';
-import type { ChangeMessageRequest } from '../../../src/requests/queues.ts';
-import type { ListScheduledReply } from '../../../src/requests/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf, schedulerOf } from '../../scheduler/contract.ts';
 import type { Caller } from '../consumers.ts';
@@ -45,7 +44,7 @@ const schedulersOf = (engine: Queues, queue: Queue): (readonly [PartitionId, Top
     ),
   );
 
-function* jobsIn({ handles, batch }: ListScheduledReply, scheduler: PartitionId): Generator<ScheduledJob> {
+function* jobsIn({ handles, batch }: ReplyOf<'listScheduled'>, scheduler: PartitionId): Generator<ScheduledJob> {
   const records = handles.length === 0 ? null : new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
   for (const handle of handles) {
     if (!records?.next()) return;
@@ -115,7 +114,12 @@ export class ScheduledJobs {
     this.#engine = engine;
   }
 
-  *change(queue: Queue, action: ChangeMessageRequest['action'], job: ScheduledJob, caller: Caller): Task<boolean> {
+  *change(
+    queue: Queue,
+    action: RequestOf<'changeMessage'>['action'],
+    job: ScheduledJob,
+    caller: Caller,
+  ): Task<boolean> {
     const { client, security } = this.#engine;
     const { scheduler, handle } = job;
     const right = onTopic('delete', client.topics.get(handle.topic)?.name);

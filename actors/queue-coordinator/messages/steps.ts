@@ -8,9 +8,9 @@ import { JOB, JOBS_PER_REQUEST_MAX, ownIdOf, replaces, tokenOf } from '../../../
 import type { RecordLocation } from '../../../src/model/message.ts';
 import type { RecordHeader } from '../../../src/model/record.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../../src/requests/lookup.ts';
-import type { QueueReply } from '../../../src/requests/queues.ts';
-import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/scheduling.ts';
+import type { QueueReply } from '../../../src/requests/calls/queues.ts';
+import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/calls/scheduling.ts';
+import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { gather } from '../../messaging/gather.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
@@ -86,8 +86,8 @@ export function* ask<To extends Message, Reply extends Answer>(
 export function* searchTopic(
   engine: Queues,
   { topic, partition, log }: TopicPartition,
-  query: Partial<FindMessagesRequest>,
-): Task<FindMessagesReply> {
+  query: Partial<RequestOf<'findMessages'>>,
+): Task<ReplyOf<'findMessages'>> {
   const { metadata, topics } = engine.client;
   const indexed = topics.get(topic)?.settings.keyIndex === true;
   const { reply } = yield* ask<LookupRequest, LookupResponse>(engine, leaderAddress(metadata, log, lookupAddress), {

@@ -5,7 +5,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { DependentsRequest } from '../../../src/requests/dependents.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { Survey } from './survey.ts';
@@ -13,7 +13,7 @@ import { Survey } from './survey.ts';
 /** No topic has this id, so only subscriptions by name match it. */
 const ABSENT = id<TopicId>(0);
 
-export function dependentsCall(context: RequestContext, request: DependentsRequest, done: Done): void {
+export function dependentsCall(context: RequestContext, request: RequestOf<'dependents'>, done: Done): void {
   runTask(request.of === 'topic' ? ofTopic(context, request) : ofConsumer(context, request), (result) =>
     result.ok ? done({ call: 'dependents', ...result.value }, NO_HOLDS) : refuse(done, result.fault),
   );
@@ -22,7 +22,7 @@ export function dependentsCall(context: RequestContext, request: DependentsReque
 export const allTopics = ({ topics }: RequestContext): Task<Result<readonly Topic[]>> =>
   wait((resume) => topics.list(resume));
 
-function* ofTopic(context: RequestContext, request: DependentsRequest): Task<Result<Dependents>> {
+function* ofTopic(context: RequestContext, request: RequestOf<'dependents'>): Task<Result<Dependents>> {
   const { name, mayBeAbsent, formerId } = request;
   // The readers of another topic that exists are not this caller's business.
   const absent = formerId === undefined || context.metadata.topic(formerId) ? ABSENT : formerId;
@@ -38,7 +38,7 @@ function* ofTopic(context: RequestContext, request: DependentsRequest): Task<Res
 }
 
 /** A component depends on its group. Dead letters depend on their queue, and so do the schedules of a job queue. */
-function* ofConsumer(context: RequestContext, { of, name }: DependentsRequest): Task<Result<Dependents>> {
+function* ofConsumer(context: RequestContext, { of, name }: RequestOf<'dependents'>): Task<Result<Dependents>> {
   const { metadata } = context;
   const survey = new Survey(context);
   const owner = componentsOf(metadata.documents).ownerOfGroup(name);

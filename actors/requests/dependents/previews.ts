@@ -10,8 +10,8 @@ import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { STORE_SOURCE } from '../../../src/model/plugins.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
 import { applyDefaults } from '../../../src/model/topic-defaults.ts';
-import type { PreviewReply, PreviewRequest } from '../../../src/requests/dependents.ts';
-import type { AlterTopicRequest, Reply } from '../../../src/requests/request.ts';
+import type { PreviewReply, PreviewRequest } from '../../../src/requests/calls/dependents.ts';
+import type { Reply, RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
 import { catalogStep, type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
@@ -67,7 +67,7 @@ function* ofDeletion(
   });
 }
 
-function* ofAlteration(context: RequestContext, request: AlterTopicRequest): Task<Result<Impact>> {
+function* ofAlteration(context: RequestContext, request: RequestOf<'alterTopic'>): Task<Result<Impact>> {
   const reply = yield* wait<Reply | null>((resume) => changeTopic(context, request, resume));
   if (reply?.call === 'refused') return { ok: false, fault: reply.fault };
   const before = yield* wait<Result<Topic>>((resume) => context.topics.byName(request.name, false, resume));

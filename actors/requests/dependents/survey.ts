@@ -24,8 +24,7 @@ import type { Documents } from '../../../src/model/metadata/documents.ts';
 import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
-import type { GroupsReply } from '../../../src/requests/groups.ts';
-import type { CountScheduledReply } from '../../../src/requests/scheduling.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import { actorsInUse, queueLogsInUse } from '../../delivery/in-use.ts';
 import { routersOf } from '../../delivery/work.ts';
 import { gatherEach } from '../../messaging/gather.ts';
@@ -205,7 +204,7 @@ export class Survey {
       (key, then, deadline) =>
         askGroupCoordinator(context, key, { call: 'groups', backlogs: { ...query, popGroups } }, 0, then, deadline),
       `A group coordinator ${NO_ANSWER}, so some groups may be missing, and plugins and connectors counted too high.`,
-    )).flatMap((reply) => (reply as GroupsReply).backlogs ?? []);
+    )).flatMap((reply) => (reply as ReplyOf<'groups'>).backlogs ?? []);
     const parts = ofQueues.flatMap((answer) => answer.parts ?? []);
     const answers = [...ofQueues, ...ofGroups, unstartedBacklogs(parts, query.spans)];
     if (answers.some(({ isEstimate }) => isEstimate)) this.note('The counts of large backlogs are estimates.');
@@ -256,7 +255,7 @@ export class Survey {
       actorsInUse(context.metadata).flatMap(({ log }) => (SCHEDULERS.includes(log) ? log : [])),
       (log, then, deadline) => askScheduler(context, log, { call: 'countScheduled' }, then, deadline),
       `A scheduler ${NO_ANSWER}, so some delayed and repeating messages may be missing.`,
-    )) as CountScheduledReply[];
+    )) as ReplyOf<'countScheduled'>[];
     for (const { parts, repeatCounts = [] } of counts) {
       for (const { topic, messages } of parts)
         if (ids.has(topic)) this.add({ kind: 'delayed', name: '', unconsumed: messages });

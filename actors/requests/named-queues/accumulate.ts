@@ -1,6 +1,7 @@
 /** Repeats a `receive` until it has the minimum of bytes that a share consumer has asked for (`fetch.min.bytes`). */
 import { isRedelivery } from '../../../src/model/queue.ts';
-import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
+import type { ReceivedPart } from '../../../src/requests/calls/named-queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import type { RequestContext } from '../request-context.ts';
 import { release } from './recheck.ts';
 
@@ -21,9 +22,9 @@ export const hasRedelivery = ({ leases = [] }: Pick<ReceivedPart, 'leases'>): bo
 /** Responds with the parts of all rounds, among which a partition can occur more than once. */
 export function accumulate(
   context: RequestContext,
-  request: ReceiveRequest,
+  request: RequestOf<'receive'>,
   leaseMs: number,
-  receiveOnce: (request: ReceiveRequest, then: Respond) => void,
+  receiveOnce: (request: RequestOf<'receive'>, then: Respond) => void,
   respond: Respond,
 ): void {
   const collected: ReceivedPart[] = [];

@@ -8,7 +8,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import { declaredSettings, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../../src/model/named-queue.ts';
 import { coordinatorOfPartition } from '../../../src/model/queue.ts';
-import type { QueueReply, QueueRequest } from '../../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { askBriefly } from '../ask-queue-coordinator.ts';

@@ -6,7 +6,7 @@ import { resultsTopicOf } from '../../../src/model/job.ts';
 import { missingJobSettings } from '../../../src/model/job-topic.ts';
 import { deadLetterTopicOf, definitionOf, type QueueDefinition, retryTopicOf } from '../../../src/model/named-queue.ts';
 import { isCompacted, type Topic } from '../../../src/model/topic.ts';
-import type { DefineQueueRequest } from '../../../src/requests/named-queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasMovedKeys, hasRecords, measureLogs, refuseIf } from '../key-placement.ts';
 import { catalogStep, type RequestContext } from '../request-context.ts';
@@ -16,7 +16,7 @@ import { consumes, listParts } from './parts.ts';
 /** Every worker repeats its queue's topics when it starts, so the topics that the queue has are never refused. */
 export function* checkAddedTopics(
   context: RequestContext,
-  { name, from = 'begin' }: DefineQueueRequest,
+  { name, from = 'begin' }: RequestOf<'defineQueue'>,
   { settings: { jobs, ordered = 'none' } }: QueueDefinition,
   topics: readonly Topic[],
 ): Task<Fault | null> {

@@ -23,7 +23,8 @@ import { stateRefusal } from '../../../src/model/ownership.ts';
 import { protectedQueue } from '../../../src/model/protection.ts';
 import type { QueueRef } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { DefineQueueRequest, NamedQueueRequest } from '../../../src/requests/named-queues.ts';
+import type { NamedQueueRequest } from '../../../src/requests/calls/named-queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task } from '../../messaging/task.ts';
 import { limitGroup } from '../group-limits.ts';
 import {
@@ -109,7 +110,7 @@ type Sources = readonly (string | undefined)[];
 /** The steps that precede a change of the definition. Returns the queue's present topics, if the rights depend on them. */
 function* prepare(
   context: RequestContext,
-  change: DefineQueueRequest,
+  change: RequestOf<'defineQueue'>,
   topics: readonly Topic[],
 ): Task<Result<Sources>> {
   const { security, metadata } = context;
@@ -129,7 +130,7 @@ function* prepare(
 /** Every worker repeats its `from` when it starts, which must not skip the records of a partition that was added meanwhile. */
 function* startAddedPartitions(
   context: RequestContext,
-  { name, from = 'begin', validateOnly }: DefineQueueRequest,
+  { name, from = 'begin', validateOnly }: RequestOf<'defineQueue'>,
   topics: readonly Topic[],
 ): Task<Fault | null> {
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
@@ -142,7 +143,7 @@ function* startAddedPartitions(
 
 function define(
   context: RequestContext,
-  request: DefineQueueRequest,
+  request: RequestOf<'defineQueue'>,
   topics: readonly Topic[],
   sources: Sources,
   done: Done,

@@ -5,7 +5,7 @@ import { ok, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { QueueReport } from '../../../src/model/queue.ts';
 import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
-import type { QueueRequest } from '../../../src/requests/queues.ts';
+import type { QueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';
 import { type Task, wait } from '../../messaging/task.ts';

@@ -15,8 +15,9 @@ import {
   SHARE_DEFAULTS,
 } from '../../../src/model/named-queue.ts';
 import type { PartitionQueueRef, QueueRef } from '../../../src/model/queue.ts';
-import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
-import type { AcquireReply, AcquireRequest, QueueDeclaration } from '../../../src/requests/queues.ts';
+import type { ReceivedPart } from '../../../src/requests/calls/named-queues.ts';
+import type { QueueDeclaration } from '../../../src/requests/calls/queues.ts';
+import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { accumulate, hasRedelivery } from './accumulate.ts';
 import { askQueue } from './parts.ts';
@@ -33,7 +34,7 @@ const LATE_PART_MS = 3_000;
 const POLL_AFTER_ERROR_MS = 1_000;
 const OUTDATED_POLL_MS = 2_000;
 
-export function receive(context: RequestContext, request: ReceiveRequest, done: Done): void {
+export function receive(context: RequestContext, request: RequestOf<'receive'>, done: Done): void {
   const { name, places } = request;
   const definition = definitionOf(context.metadata.documents, name);
   if (definition.kind === 'unused' || (definition.kind === 'indexed' && request.share === true)) {
@@ -65,7 +66,7 @@ export function receive(context: RequestContext, request: ReceiveRequest, done: 
     ...(names && { names }),
     ...(reportsStarts && { reportsStarts }),
   };
-  const receiveOnce = (round: ReceiveRequest, then: typeof respond): void =>
+  const receiveOnce = (round: RequestOf<'receive'>, then: typeof respond): void =>
     new Reception(context, round, acquireOptions, then).start(round.bytesMax === 0 ? [] : queues);
   if ((request.bytesMin ?? 0) > 1) accumulate(context, request, settings.leaseMs, receiveOnce, respond);
   else receiveOnce(request, respond);
@@ -83,7 +84,7 @@ function wasAdded(context: RequestContext, queue: PartitionQueueRef, then: (adde
 }
 
 /** A long poll then ends early, so that its worker can ask for the other partitions, or with the new settings. */
-function isOutdated({ metadata }: RequestContext, { name, places }: ReceiveRequest, settings: string): boolean {
+function isOutdated({ metadata }: RequestContext, { name, places }: RequestOf<'receive'>, settings: string): boolean {
   const ids = new Set([...places.map(({ topic }) => topic), metadata.topic(retryTopicOf(name))?.id]);
   const partitions = [...ids].flatMap((topic) =>
     topic === undefined ? [] : (metadata.topic(topic)?.partitions ?? []),
@@ -95,11 +96,11 @@ const settingsOf = ({ documents }: RequestContext['metadata'], name: string): st
   JSON.stringify(definitionOf(documents, name).settings);
 
 /** What the queue's definition contributes to each `acquire`. */
-type AcquireOptions = Pick<AcquireRequest, 'declare' | 'uncommitted' | 'names' | 'reportsStarts'>;
+type AcquireOptions = Pick<RequestOf<'acquire'>, 'declare' | 'uncommitted' | 'names' | 'reportsStarts'>;
 
 class Reception {
   readonly #context: RequestContext;
-  readonly #request: ReceiveRequest;
+  readonly #request: RequestOf<'receive'>;
   readonly #acquireOptions: AcquireOptions;
   readonly #respond: (parts: ReceivedPart[]) => void;
   readonly #parts: ReceivedPart[] = [];
@@ -115,7 +116,7 @@ class Reception {
 
   constructor(
     context: RequestContext,
-    request: ReceiveRequest,
+    request: RequestOf<'receive'>,
     acquireOptions: AcquireOptions,
     respond: (parts: ReceivedPart[]) => void,
   ) {
@@ -159,7 +160,7 @@ class Reception {
     });
   }
 
-  #polled(queue: QueueRef, reply: Result<AcquireReply>): void {
+  #polled(queue: QueueRef, reply: Result<ReplyOf<'acquire'>>): void {
     const wasEmpty = this.#leased === 0;
     const now = this.#context.monotonic();
     this.#waiting.delete(queue);
@@ -202,7 +203,7 @@ class Reception {
   }
 
   /** @param shares the number of parts that divide the request's limits. */
-  #acquire(queue: QueueRef, shares: number, waitMs: number, then: (reply: Result<AcquireReply>) => void): void {
+  #acquire(queue: QueueRef, shares: number, waitMs: number, then: (reply: Result<ReplyOf<'acquire'>>) => void): void {
     const { owner, messagesMax, bytesMax, share = false, stored = false } = this.#request;
     const limits = {
       messagesMax: Math.max(1, Math.floor(messagesMax / shares)),
@@ -210,7 +211,7 @@ class Reception {
       waitMs,
     };
     const raw = (share || stored) && 'topic' in queue;
-    const request: AcquireRequest = { call: 'acquire', queue, ...this.#acquireOptions, owner, raw, ...limits };
+    const request: RequestOf<'acquire'> = { call: 'acquire', queue, ...this.#acquireOptions, owner, raw, ...limits };
     askQueue(this.#context, request, (reply) => {
       const { declare } = request;
       if (reply.ok || reply.fault.code !== 'UNKNOWN_QUEUE' || !declare?.unlessAdded || !('topic' in queue))
@@ -225,7 +226,7 @@ class Reception {
   }
 
   /** Each part may exceed its share of the limits, so too much can arrive at once. The surplus is released, as are late messages. */
-  #keep(queue: QueueRef, { messages, batches, leases }: AcquireReply): void {
+  #keep(queue: QueueRef, { messages, batches, leases }: ReplyOf<'acquire'>): void {
     if (leases.length === 0) return;
     const batchBytes = batches.reduce((sum, { length }) => sum + length, this.#batchBytes);
     const { messagesMax, bytesMax } = this.#request;

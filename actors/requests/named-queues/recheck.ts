@@ -1,7 +1,8 @@
 /** The last step of a `receive`: withholds the messages for which the client has ceased to qualify during its wait. */
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import type { ReceivedPart, ReceiveRequest } from '../../../src/requests/named-queues.ts';
+import type { ReceivedPart } from '../../../src/requests/calls/named-queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { gather } from '../../messaging/gather.ts';
 import type { RequestContext } from '../request-context.ts';
 import { askQueue } from './parts.ts';
@@ -11,7 +12,7 @@ const CLOSING = fault('SHUTTING_DOWN', 'the connection is being closed');
 
 export function recheck(
   context: RequestContext,
-  { name, owner, session }: ReceiveRequest,
+  { name, owner, session }: RequestOf<'receive'>,
   received: readonly ReceivedPart[],
   then: (parts: Result<ReceivedPart[]>) => void,
 ): void {

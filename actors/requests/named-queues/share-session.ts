@@ -4,7 +4,7 @@ import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { definitionOf } from '../../../src/model/named-queue.ts';
 import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import type { SessionOutcome, SessionStep } from '../../../src/model/share-group.ts';
-import type { ShareSessionRequest as Request } from '../../../src/requests/named-queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import {
@@ -18,7 +18,7 @@ import { askQueue } from './parts.ts';
 /** No session has this epoch. */
 const NO_EPOCH = -2;
 
-export function shareSession(context: RequestContext, { call, ...step }: Request, done: Done): void {
+export function shareSession(context: RequestContext, { call, ...step }: RequestOf<'shareSession'>, done: Done): void {
   const { group: name, member: owner } = step;
   askSessions(context, step, (stepped) => {
     if (!stepped.ok) return refuse(done, stepped.fault);

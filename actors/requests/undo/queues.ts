@@ -14,7 +14,7 @@ import {
 import { protectedQueue } from '../../../src/model/protection.ts';
 import { coordinatorOfScope, QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
 import { mayProceedUnkept, type QueueUndo, undoEntries } from '../../../src/model/undo.ts';
-import type { QueueReply, QueueRequest } from '../../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
 import { type Task, wait } from '../../messaging/task.ts';

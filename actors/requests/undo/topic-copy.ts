@@ -11,7 +11,7 @@ import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import type { Partitioner, Topic } from '../../../src/model/topic.ts';
-import type { ProducerReport } from '../../../src/requests/transactions.ts';
+import type { ProducerReport } from '../../../src/requests/calls/transactions.ts';
 import { ask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
 import type { RequestContext } from '../request-context.ts';

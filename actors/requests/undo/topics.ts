@@ -17,8 +17,8 @@ import { coordinatorOfPartition } from '../../../src/model/queue.ts';
 import { shorteningsOf } from '../../../src/model/shortened-retention.ts';
 import type { Topic } from '../../../src/model/topic.ts';
 import { newUndoId, type TopicUndo } from '../../../src/model/undo.ts';
-import type { QueueReply } from '../../../src/requests/queues.ts';
-import type { DeleteTopicRequest } from '../../../src/requests/request.ts';
+import type { QueueReply } from '../../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -39,7 +39,10 @@ const TAIL_OFFSETS = 10_000;
 const ROUNDS_MAX = 5;
 
 /** What the catalog needs to keep the topic. Undefined if it is empty and nothing waits for it. */
-export function* keepingOf(context: RequestContext, { name, undo }: DeleteTopicRequest): Task<Keeping | undefined> {
+export function* keepingOf(
+  context: RequestContext,
+  { name, undo }: RequestOf<'deleteTopic'>,
+): Task<Keeping | undefined> {
   const { metadata, security } = context;
   const topic = metadata.topic(name);
   if (keepMsOf(context) === 0 || (topic !== undefined && !isKeepable(metadata.topic, topic))) return undefined;

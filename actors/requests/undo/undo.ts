@@ -3,7 +3,8 @@
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { quoteShort } from '../../../src/model/text.ts';
 import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '../../../src/model/undo.ts';
-import type { Undoable, UndoReply, UndoRequest } from '../../../src/requests/undo.ts';
+import type { Undoable } from '../../../src/requests/calls/undo.ts';
+import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task } from '../../messaging/task.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
@@ -21,14 +22,18 @@ const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry
 
 const kindOf = ({ kind }: UndoEntry) => KINDS[kind] as UndoKind<UndoEntry> | undefined;
 
-export function undoCall(context: RequestContext, request: UndoRequest, done: Done): void {
+export function undoCall(context: RequestContext, request: RequestOf<'undo'>, done: Done): void {
   const keepMs = keepMsOf(context);
   runTask(serve(context, request, keepMs), (result) =>
     result.ok ? done({ call: 'undo', keepMs, entries: [], ...result.value }, NO_HOLDS) : refuse(done, result.fault),
   );
 }
 
-function* serve(context: RequestContext, request: UndoRequest, keepMs: number): Task<Result<Partial<UndoReply>>> {
+function* serve(
+  context: RequestContext,
+  request: RequestOf<'undo'>,
+  keepMs: number,
+): Task<Result<Partial<ReplyOf<'undo'>>>> {
   const { documents } = context.metadata;
   const { action, id, validateOnly = false } = request;
   if (action === 'offer') return ok(keepMs > 0 ? { offered: newUndoId(context.freshId()) } : {});

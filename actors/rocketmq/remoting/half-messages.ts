@@ -7,7 +7,7 @@ import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
 import { groupName, offsetMessageId, TRACING, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import type { RocketMessage } from '../../../src/protocols/rocketmq/records.ts';
-import type { HalfMessageId } from '../../../src/requests/half-messages.ts';
+import type { HalfMessageId } from '../../../src/requests/calls/scheduling.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { AddressedMessage } from '../sending.ts';
 import { decide, prepare, transactionIdOf } from '../transactions.ts';

@@ -6,7 +6,7 @@ import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { splitPhysicalOffset, topicName } from '../../../src/protocols/rocketmq/names.ts';
 import { fromRecord } from '../../../src/protocols/rocketmq/records.ts';
-import type { FindMessagesRequest } from '../../../src/requests/lookup.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, queuesOf } from '../caller.ts';
 import { offsetAt } from '../positions.ts';
@@ -35,7 +35,12 @@ function newestOf(messages: readonly PublishedMessage[], countMax: number): Publ
 }
 
 /** The newest matches from offset `from` to before `to`. Searches only go forward, so a longer range is halved. */
-function* searchBack(caller: Caller, query: FindMessagesRequest, from: number, to: number): Task<PublishedMessage[]> {
+function* searchBack(
+  caller: Caller,
+  query: RequestOf<'findMessages'>,
+  from: number,
+  to: number,
+): Task<PublishedMessage[]> {
   const { messages, next = to } = yield* caller.session.call({
     ...query,
     ...(from > 0 && { offset: id<Offset>(from) }),

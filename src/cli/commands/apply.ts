@@ -5,7 +5,7 @@ import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import type { Impact } from '../../model/impact.ts';
 import { impactLines, undoLines } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
-import type { Undoable } from '../../requests/undo.ts';
+import type { Undoable } from '../../requests/calls/undo.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';

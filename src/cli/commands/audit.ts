@@ -1,6 +1,6 @@
 /** `callboard audit`: prints the newest entries of the cluster's audit logs. */
 import type { Command } from 'commander';
-import type { AuditEntry } from '../../requests/access.ts';
+import type { AuditEntry } from '../../requests/calls/access.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { withTimedClient } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';

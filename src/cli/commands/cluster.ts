@@ -3,7 +3,13 @@
 import { Command } from 'commander';
 import { validating } from '../../client/operations/operation.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
-import type { ActorStatus, ClusterStatus, NodeTree, PartitionGroupStatus, ShardTree } from '../../requests/cluster.ts';
+import type {
+  ActorStatus,
+  ClusterStatus,
+  NodeTree,
+  PartitionGroupStatus,
+  ShardTree,
+} from '../../requests/calls/cluster.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type ClusterOperation, movesTable, pendingMoves, runOperation, withWait } from '../cluster-progress.ts';

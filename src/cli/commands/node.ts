@@ -3,7 +3,7 @@
 import { Command } from 'commander';
 import { removeNode } from '../../client/operations/cluster.ts';
 import { id, type NodeId } from '../../model/ids.ts';
-import type { ClusterStatus } from '../../requests/cluster.ts';
+import type { ClusterStatus } from '../../requests/calls/cluster.ts';
 import { follow, NO_WAIT, runOperation, STARTED, withWait } from '../cluster-progress.ts';
 import { type CommandContext, command } from '../command.ts';
 import type { DryRunOption } from '../impact.ts';

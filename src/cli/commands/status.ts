@@ -5,7 +5,7 @@ import { expiresSoon } from '../../model/certificates.ts';
 import { SLOW_WRITE_MS } from '../../model/limits.ts';
 import { formatListener } from '../../model/listeners.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
-import type { NodeReply } from '../../requests/request.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 
@@ -20,7 +20,7 @@ export function statusCommand(context: CommandContext): Command {
   });
 }
 
-export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
+export function statusText(node: Omit<ReplyOf<'node'>, 'call'>, now: number): string {
   const { storage, shards } = node;
   const waiting = shards.filter((shard) => shard.state !== 'running');
   const state = waiting.length === 0 ? 'all running' : `${waiting.map((one) => one.shard).join(', ')} restarting`;
@@ -45,19 +45,19 @@ export function statusText(node: Omit<NodeReply, 'call'>, now: number): string {
   ].join('\n');
 }
 
-function serviceLines({ outage, impaired }: Pick<NodeReply, 'outage' | 'impaired'>): string[] {
+function serviceLines({ outage, impaired }: Pick<ReplyOf<'node'>, 'outage' | 'impaired'>): string[] {
   if (outage) return [`service     OUT OF SERVICE (${outage}): ${describeOutage(outage)}; see the node's log`];
   return impaired ? [`service     IMPAIRED (${impaired}): ${describeOutage(impaired)}`] : [];
 }
 
-function fsyncLines({ writeMs, stallMs }: NodeReply['storage']): string[] {
+function fsyncLines({ writeMs, stallMs }: ReplyOf<'node'>['storage']): string[] {
   if (stallMs !== undefined)
     return [`fsync       STALLED: the disk has not completed a write for ${duration(stallMs)}`];
   if (writeMs === undefined) return [];
   return [`fsync       ${writeMs} ms${writeMs > SLOW_WRITE_MS ? '; see docs/guides/slow-disks.md' : ' or less'}`];
 }
 
-function clockLines({ clockSkewMs: ms }: Pick<NodeReply, 'clockSkewMs'>): string[] {
+function clockLines({ clockSkewMs: ms }: Pick<ReplyOf<'node'>, 'clockSkewMs'>): string[] {
   if (ms === undefined) return [];
   const skew = `${duration(Math.abs(ms) + 500)} ${ms > 0 ? 'ahead of' : 'behind'}`;
   return [`clock       SKEWED: the machine's clock is ${skew} the broker's time; see docs/guides/clocks.md`];

@@ -12,7 +12,7 @@ import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
 import { isReadOnly, writeRefusal } from '../../model/mirror/link.ts';
 import { mayExpire, type Topic } from '../../model/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
-import type { DescribeTopicReply } from '../../requests/request.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
@@ -175,7 +175,7 @@ const summaryRow = ({ name, partitions, settings, remoteEngine }: Topic): Row =>
   cleanup: settings.cleanup,
 });
 
-function describeText({ topic, partitions, placement }: Omit<DescribeTopicReply, 'call'>): string {
+function describeText({ topic, partitions, placement }: Omit<ReplyOf<'describeTopic'>, 'call'>): string {
   const settings = Object.entries({ ...topic.settings, ...(topic.remoteEngine && { engine: 'remote' }) }).map(
     ([name, value]) => `  ${name.padEnd(20)} ${showQuantity(name, value)}`,
   );

@@ -4,7 +4,7 @@ import { Command } from 'commander';
 import { minuteText } from '../../model/impact-text.ts';
 import { printable } from '../../model/printable.ts';
 import { showBytes, showTime } from '../../model/units.ts';
-import type { Undoable } from '../../requests/undo.ts';
+import type { Undoable } from '../../requests/calls/undo.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';

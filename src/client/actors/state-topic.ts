@@ -11,7 +11,6 @@ import {
   type PartitionRecord,
 } from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
-import type { FindMessagesReply } from '../../requests/lookup.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import { CallboardError } from '../errors.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
@@ -99,9 +98,9 @@ export class StateTopic {
   async latest({ index, end }: StatePartition, key: string): Promise<string | undefined> {
     const topicPartition = { topic: this.#described.topic.id, partition: index };
     for (let count = SEARCH_OFFSETS; ; count *= SEARCH_FACTOR) {
-      let latest: FindMessagesReply['messages'][number] | undefined;
+      let latest: ReplyOf<'findMessages'>['messages'][number] | undefined;
       for (let offset: Offset | undefined = Math.max(0, end - count) as Offset; offset !== undefined; ) {
-        const { messages, next }: FindMessagesReply = await this.#connection.call(
+        const { messages, next }: ReplyOf<'findMessages'> = await this.#connection.call(
           { call: 'findMessages', ...topicPartition, key, offset, countMax: FOUND_PER_REQUEST_MAX },
           this.#options,
         );

@@ -8,7 +8,7 @@ import {
   retryTopicOf,
 } from '../../model/named-queue.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { PartitionReport } from '../../requests/request.ts';
+import type { PartitionReport } from '../../requests/calls/topics.ts';
 import type { Admin, GroupDescription } from '../admin.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';

@@ -4,9 +4,10 @@
  * a newer target replaces a pending one.
  */
 import { appendTo } from '../../model/collections.ts';
+import type { TopicPartitions as GroupPartitions } from '../../model/group.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { CommittedReply, GroupPartitions } from '../../requests/request.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { Feed } from '../fetch/feed.ts';
@@ -245,7 +246,7 @@ export class Assignment {
   }
 
   /** Creates a stream for each partition at its committed offset, or at `from` if it has none. */
-  async #starts(named: readonly Named[], { parts }: CommittedReply): Promise<readonly OwnedPartition[]> {
+  async #starts(named: readonly Named[], { parts }: ReplyOf<'committed'>): Promise<readonly OwnedPartition[]> {
     if (parts.some(({ unstable }) => unstable))
       throw new CallboardError('UNSTABLE_OFFSET', 'waiting for an open transaction that commits offsets of this group');
     const { storedOffset } = this.#options;

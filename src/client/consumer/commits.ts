@@ -2,7 +2,7 @@
  * Commits a consumer's offsets: periodically, on revocation, and on request. Unless the caller gives explicit offsets,
  * only those that {@link Progress} reports as processed are committed.
  */
-import type { CommitRequest } from '../../requests/request.ts';
+import type { RequestOf } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -23,7 +23,7 @@ export interface TransactionWriter {
   readonly epoch: number;
 }
 
-type Entry = CommitRequest['offsets'][number];
+type Entry = RequestOf<'commit'>['offsets'][number];
 
 /** Attempts on STALE_MEMBER_EPOCH. A rebalance bumps the epoch, and the next heartbeat delivers the new one. */
 const STALE_ATTEMPTS_MAX = 20;

@@ -3,8 +3,9 @@
  * leaves. New assignments are passed on to assignment.ts.
  */
 import type { FaultCode } from '../../model/faults.ts';
+import type { TopicPartitions as GroupPartitions } from '../../model/group.ts';
 import { WAIT_MS_MAX } from '../../model/limits.ts';
-import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import { crc32c } from '../checksum.ts';
 import { type CallboardError, toError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
@@ -27,7 +28,7 @@ export interface MembershipEvents {
   /** The member was removed from the group and has lost all its partitions. */
   fenced(error: CallboardError): void;
   /** Called after each heartbeat with the group's limits, if it has any. */
-  limited(limits: HeartbeatReply['limits']): void;
+  limited(limits: ReplyOf<'heartbeat'>['limits']): void;
   /** A fatal error stopped the heartbeat loop. */
   failed(error: CallboardError): void;
   /** A transient error occurred and will be retried. */
@@ -135,7 +136,7 @@ export class Membership {
     this.#onResponse(reply);
   }
 
-  #onResponse(reply: HeartbeatReply): void {
+  #onResponse(reply: ReplyOf<'heartbeat'>): void {
     this.#backoff.reset();
     this.#conflictSinceMs = null;
     this.#epoch = reply.epoch;
@@ -146,7 +147,7 @@ export class Membership {
     this.#events.assigned(reply.assignment);
   }
 
-  #request(owned: readonly GroupPartitions[] | null): HeartbeatRequest {
+  #request(owned: readonly GroupPartitions[] | null): RequestOf<'heartbeat'> {
     const { group, topics, instance, assignor, sessionMs, rebalanceMs, filter } = this.#options;
     const who = { call: 'heartbeat', group, member: this.member, epoch: this.#epoch } as const;
     const named = instance === undefined ? who : { ...who, instance };

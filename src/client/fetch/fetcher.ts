@@ -5,7 +5,7 @@
  */
 
 import { KIB, MIB } from '../../model/limits.ts';
-import type { FetchReply, FetchRequest, Reply } from '../../requests/request.ts';
+import type { Reply, ReplyOf, RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
@@ -168,7 +168,7 @@ export class Fetcher {
   }
 
   /** Builds the next incremental fetch, or returns null if no stream needs data. */
-  #request({ connection, session, streams, lastBytes }: Source): FetchRequest | null {
+  #request({ connection, session, streams, lastBytes }: Source): RequestOf<'fetch'> | null {
     if (streams.size === 0) return null;
     let buffered = 0;
     for (const stream of this.#order) buffered += stream.bufferedBytes;
@@ -239,7 +239,7 @@ export class Fetcher {
   }
 
   /** Applies one partition of a response. Returns true if the partition should be retried after a backoff. */
-  #read(source: Source, session: FetchSession, part: FetchReply['parts'][number]): boolean {
+  #read(source: Source, session: FetchSession, part: ReplyOf<'fetch'>['parts'][number]): boolean {
     const stream = session.streamOf(part);
     // The stream was removed or repositioned while the fetch was in flight.
     if (stream === undefined || stream.moved || source.streams.get(partitionKey(part)) !== stream) return false;
@@ -317,8 +317,11 @@ class FetchSession {
   #streams: ReadonlyMap<PartitionKey, PartitionStream> = new Map();
 
   /** Returns the additions and removals that make the session match `wanted`. Repositioned streams are added again. */
-  change(wanted: ReadonlyMap<PartitionKey, PartitionStream>, bytesMax: number): Pick<FetchRequest, 'add' | 'drop'> {
-    const add: FetchRequest['add'][number][] = [];
+  change(
+    wanted: ReadonlyMap<PartitionKey, PartitionStream>,
+    bytesMax: number,
+  ): Pick<RequestOf<'fetch'>, 'add' | 'drop'> {
+    const add: RequestOf<'fetch'>['add'][number][] = [];
     const drop: TopicIdPartition[] = [];
     for (const [key, stream] of wanted) {
       const { topic, partition, fetchOffset, moved } = stream;

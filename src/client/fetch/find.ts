@@ -2,7 +2,7 @@
 
 import { FOUND_PER_REQUEST_MAX, type MessageQuery } from '../../model/filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
-import type { FindMessagesReply } from '../../requests/lookup.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import { invalidOption } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -39,7 +39,7 @@ export function queryOf({ key, messageId, since, until }: Pick<FindOptions, keyo
   };
 }
 
-export const foundMessages = (topic: string, { messages }: FindMessagesReply): ReceivedMessage[] =>
+export const foundMessages = (topic: string, { messages }: ReplyOf<'findMessages'>): ReceivedMessage[] =>
   messages.map((message) => new ReceivedMessage({ ...message, ...buffersOf(message), topic }));
 
 export async function* find(
@@ -57,7 +57,7 @@ export async function* find(
   for (const partition of partitions)
     for (let offset: Offset | undefined = id<Offset>(0); offset !== undefined && left > 0; ) {
       const countMax = Math.min(left, FOUND_PER_REQUEST_MAX);
-      const reply: FindMessagesReply = await connection.call(
+      const reply: ReplyOf<'findMessages'> = await connection.call(
         { call: 'findMessages', topic: topic.id, partition, ...query, offset, countMax },
         options,
         generation,

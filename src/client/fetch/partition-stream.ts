@@ -9,7 +9,7 @@ import { committedIn } from '../../model/committed-batches.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { openRecords, type Records } from '../../model/record.ts';
-import type { AbortedRecords } from '../../requests/request.ts';
+import type { AbortedRecords } from '../../requests/calls/fetch.ts';
 import { CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { bufferOf } from '../message.ts';

@@ -7,7 +7,7 @@ import type { Offset, PartitionIndex } from '../../model/ids.ts';
 import { JOB, JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import type { JobPlace } from '../../requests/queues.ts';
+import type { JobPlace } from '../../requests/calls/queue-messages.ts';
 import { aborted, type CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { Fault, FaultCode } from '../../model/faults.ts';
-import type { Reply, Request } from '../../requests/request.ts';
+import { type Reply, type Request, retryOf } from '../../requests/request.ts';
 import { aborted, CallboardError } from '../errors.ts';
 import { duration } from '../options.ts';
 import type { World } from '../ports.ts';
@@ -47,66 +47,11 @@ export interface CallChannel {
 
 const TIMEOUT_MS_DEFAULT = 30_000;
 
-/** Requests that are safe to retry: reads and idempotent writes. */
-const IDEMPOTENT_CALLS: ReadonlySet<Request['call']> = new Set([
-  'offsets',
-  'resolve',
-  'topics',
-  'describeTopic',
-  'dependents',
-  'checkActors',
-  'previewDeleteTopics',
-  'previewAlterTopic',
-  'previewAlterSettings',
-  'producer',
-  'openProducer',
-  'commitInTransaction',
-  'endTransaction',
-  'heartbeat',
-  'commit',
-  'committed',
-  'groups',
-  'describeGroup',
-  'defineQueue',
-  'queueDefinitions',
-  'declareQueue',
-  'listQueues',
-  'peekQueue',
-  'browseQueue',
-  'changeMessage',
-  'findJobs',
-  'countJobs',
-  'addJobs',
-  'confirmJobs',
-  'receive',
-  'settle',
-  'releaseLeases',
-  'limitGroup',
-  'schedule',
-  'repeat',
-  'listRepeats',
-  'listScheduled',
-  'countScheduled',
-  'prepareMessage',
-  'resolveMessage',
-  'claimChecks',
-  'findMessages',
-  'describeCluster',
-  'clusterTree',
-  'routes',
-  'node',
-]);
+const mayRetry = (request: Request): boolean => ['safe', 'unless-gone'].includes(retryOf(request));
 
-/** Safe to retry too, but a retry gets UNKNOWN_SCHEDULED if an earlier attempt has taken effect. */
-const SCHEDULE_CHANGES: ReadonlySet<Request['call']> = new Set(['removeRepeat', 'cancelScheduled', 'reschedule']);
-
-const mayRetry = ({ call }: Request): boolean => IDEMPOTENT_CALLS.has(call) || SCHEDULE_CHANGES.has(call);
-
-/** Whether a retry cannot make up for a lost response. Producers and fetchers have their own retries. */
-export const needsItsResponse = ({ call }: Request): boolean =>
-  call === 'receive' ||
-  call === 'settle' ||
-  !(IDEMPOTENT_CALLS.has(call) || call === 'produce' || call === 'fetch' || call === 'awaitJobs');
+/** Whether a retry cannot make up for a lost response. */
+export const needsItsResponse = (request: Request): boolean =>
+  request.call === 'receive' || request.call === 'settle' || !['safe', 'by-caller'].includes(retryOf(request));
 
 /** The request fields that can hold the ids of topics, producers or leases. */
 const ID_FIELDS = ['topic', 'topics', 'ids', 'parts', 'places', 'offsets', 'queue', 'epoch', 'before'];
@@ -211,7 +156,7 @@ export class Call implements ResponseHandler {
     if (mayRetry(this.#request) && TRANSIENT_FAULTS.has(fault.code)) {
       this.#doubt = this.#last;
       this.#cancelPause = this.#connection.options.world.clock.after(this.#backoff.nextMs(), () => this.#attempt());
-    } else if (fault.code === 'UNKNOWN_SCHEDULED' && this.#doubt !== null && SCHEDULE_CHANGES.has(this.#request.call))
+    } else if (fault.code === 'UNKNOWN_SCHEDULED' && this.#doubt !== null && retryOf(this.#request) === 'unless-gone')
       this.#foundGone(this.#doubt);
     else this.#fail(this.#last);
   }

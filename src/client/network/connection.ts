@@ -5,8 +5,7 @@
 
 import { REQUESTS_IN_FLIGHT_MAX, STOPPING_MS_MAX } from '../../model/limits.ts';
 import { printable } from '../../model/printable.ts';
-import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
-import type { Reply, Request } from '../../requests/request.ts';
+import type { Reply, ReplyOf, Request, RequestOf } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Clock, ServerAddress, Socket, Transport } from '../ports.ts';
@@ -243,7 +242,7 @@ export class Connection {
   }
 
   /** Bypasses the queue, which opens only after the login. */
-  #authenticate(request: AuthenticateRequest): Promise<AuthenticateReply> {
+  #authenticate(request: RequestOf<'authenticate'>): Promise<ReplyOf<'authenticate'>> {
     this.#awaitStep();
     return new Promise((resolve, reject) => {
       const done = (reply: Reply): void => {

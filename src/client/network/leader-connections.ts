@@ -1,6 +1,6 @@
 /** A producer's or fetcher's direct connections to partition leaders, opened on first use. */
 
-import type { NodeRoute } from '../../requests/cluster.ts';
+import type { NodeRoute } from '../../requests/calls/cluster.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { NODE_IS_DOWN } from '../errors.ts';
 import { ReconnectingConnection } from './reconnecting-connection.ts';

@@ -2,7 +2,7 @@
 import { pbkdf2, randomUUID } from 'node:crypto';
 import { promisify } from 'node:util';
 import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
-import type { AuthenticateReply, AuthenticateRequest } from '../../requests/access.ts';
+import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES, scramHmac, scramKeys, xor } from './scram-keys.ts';
 
@@ -16,7 +16,7 @@ export interface LoginOptions {
   readonly mechanism?: 'PLAIN' | ScramMechanism | undefined;
 }
 
-type Send = (request: AuthenticateRequest) => Promise<AuthenticateReply>;
+type Send = (request: RequestOf<'authenticate'>) => Promise<ReplyOf<'authenticate'>>;
 
 /** Logs in at `host`. Resolves with the time after which the login should be renewed, if it can be. */
 export type LogIn = (host: string, send: Send) => Promise<number | undefined>;
@@ -57,8 +57,8 @@ async function scram(
   mechanism: ScramMechanism,
   user: string,
   password: string,
-  step: (message: string) => Promise<AuthenticateReply>,
-): Promise<AuthenticateReply> {
+  step: (message: string) => Promise<ReplyOf<'authenticate'>>,
+): Promise<ReplyOf<'authenticate'>> {
   const ownNonce = randomUUID();
   const clientFirst = `n=${user.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${ownNonce}`;
   const { message: serverFirst } = await step(`n,,${clientFirst}`);

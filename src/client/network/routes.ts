@@ -1,6 +1,6 @@
 /** What a client knows about a cluster's nodes and leaders. Any node forwards requests, so stale routes only cost a hop. */
 import type { TopicId } from '../../model/ids.ts';
-import type { NodeRoute } from '../../requests/cluster.ts';
+import type { NodeRoute } from '../../requests/calls/cluster.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import type { ServerAddress } from '../ports.ts';
 import { ignore } from '../wait.ts';

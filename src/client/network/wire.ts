@@ -4,15 +4,7 @@ import { Decoder, Encoder } from '@msgpack/msgpack';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
 import { INDEXED_START } from '../../model/named-queue.ts';
-import type { HelloAnswer } from '../../protocols/native/calls/hello.ts';
-import {
-  CONFIRMED_JOBS,
-  DELAYED_JOBS,
-  PROGRESS_NOTICES,
-  STOP_NOTICE,
-  TOPICS_BY_ID,
-} from '../../protocols/native/calls/hello.ts';
-import { leasesOfResponse } from '../../protocols/native/calls/queues.ts';
+import { calls } from '../../protocols/native/calls.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import {
   type FieldsCodec,
@@ -22,8 +14,18 @@ import {
   measure,
   openFrame,
   PROGRESS_KIND,
+  RESPONSE_BIT,
 } from '../../protocols/native/frame.ts';
-import { RACK_READS } from '../../requests/cluster.ts';
+import type { HelloAnswer } from '../../protocols/native/hello.ts';
+import {
+  CONFIRMED_JOBS,
+  DELAYED_JOBS,
+  PROGRESS_NOTICES,
+  STOP_NOTICE,
+  TOPICS_BY_ID,
+} from '../../protocols/native/hello.ts';
+import { RACK_READS } from '../../requests/calls/cluster.ts';
+import { leasesOfResponse } from '../../requests/calls/named-queues.ts';
 import type { Reply, Request } from '../../requests/request.ts';
 
 const encoder = new Encoder({ ignoreUndefined: true });
@@ -96,8 +98,8 @@ export const isProgressNotice = (frame: Uint8Array): boolean => frame[KIND_AT] =
 
 /** The leases of a `receive` response whose messages have yet to arrive. */
 export function readArrivingLeases(partial: Uint8Array): ReturnType<typeof leasesOfResponse> {
-  const fields = fieldsOfPartial(partial);
-  return fields && leasesOfResponse(partial[KIND_AT] as number, msgpack.decode(fields));
+  const fields = partial[KIND_AT] === (calls.receive.kind | RESPONSE_BIT) ? fieldsOfPartial(partial) : undefined;
+  return fields && leasesOfResponse(msgpack.decode(fields));
 }
 
 function readFrame(bytes: Uint8Array): Result<{ readonly correlation: number; readonly answer: DecodedResponse }> {

@@ -3,7 +3,7 @@ import type { NodeId } from '../../model/ids.ts';
 import { type Impact, NO_IMPACT } from '../../model/impact.ts';
 import { countText } from '../../model/impact-text.ts';
 import type { PluginStatus } from '../../model/plugins.ts';
-import type { MoveStatus } from '../../requests/cluster.ts';
+import type { MoveStatus } from '../../requests/calls/cluster.ts';
 import type { Client } from '../client.ts';
 import { noting, type Run, tryImpact, validating } from './operation.ts';
 

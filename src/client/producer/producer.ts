@@ -9,7 +9,7 @@ import { CODECS } from '../../model/batch.ts';
 import type { FaultCode } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { Acks } from '../../requests/request.ts';
+import type { Acks } from '../../requests/calls/produce.ts';
 import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { beginSend, type InterceptorOptions } from '../interceptors.ts';

@@ -3,7 +3,7 @@
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { checkName } from '../../model/topic.ts';
-import type { CheckBack, HalfMessageId } from '../../requests/half-messages.ts';
+import type { CheckBack, HalfMessageId } from '../../requests/calls/scheduling.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { type InterceptorOptions, interceptSend } from '../interceptors.ts';

@@ -1,7 +1,7 @@
 /** A message leased from a queue, with the methods that settle it. */
 
 import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
-import type { JobPlace } from '../../requests/queues.ts';
+import type { JobPlace } from '../../requests/calls/queue-messages.ts';
 import { CallboardError } from '../errors.ts';
 import { signalOf } from '../handlers.ts';
 import { checkOptions, rulesOf } from '../option-check.ts';

@@ -7,8 +7,7 @@ import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue
 import { headerText, PROPERTY } from '../../model/properties.ts';
 import type { QueueReport } from '../../model/queue.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { FindMessagesReply, FindMessagesRequest } from '../../requests/lookup.ts';
-import type { ReplyOf, Request } from '../../requests/request.ts';
+import type { ReplyOf, Request, RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, onCode } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -120,11 +119,11 @@ export class QueueView {
   async *search(
     topic: Topic,
     partition: number,
-    query: Partial<FindMessagesRequest>,
-  ): AsyncGenerator<FindMessagesReply> {
+    query: Partial<RequestOf<'findMessages'>>,
+  ): AsyncGenerator<ReplyOf<'findMessages'>> {
     const topicPartition = { topic: topic.id, partition: partition as PartitionIndex };
     for (let offset: Offset | undefined = query.offset ?? (0 as Offset); offset !== undefined; ) {
-      const page: FindMessagesReply = await this.call({
+      const page: ReplyOf<'findMessages'> = await this.call({
         ...query,
         call: 'findMessages',
         ...topicPartition,

@@ -3,7 +3,7 @@
 import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { CATCH_UP_MS_DEFAULT, type RepeatTiming } from '../../model/repeat.ts';
-import type { RepeatReport } from '../../requests/repeats.ts';
+import type { RepeatReport } from '../../requests/calls/scheduling.ts';
 import { crc32c } from '../checksum.ts';
 import { invalidOption } from '../errors.ts';
 import { type Message, type OutgoingMessage, refuseDeduplication } from '../message.ts';

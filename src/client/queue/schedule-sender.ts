@@ -12,7 +12,8 @@ import {
   type ScheduleHandle,
 } from '../../model/schedule.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { DeduplicationId, ScheduleReply } from '../../requests/scheduling.ts';
+import type { DeduplicationId } from '../../requests/calls/scheduling.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import { crc32c } from '../checksum.ts';
 import { type CallboardError, invalidOption, toError } from '../errors.ts';
 import type { Deduplication, OutgoingMessage, TopicPartition } from '../message.ts';
@@ -50,7 +51,7 @@ interface Batch {
   readonly builder: BatchBuilder;
   readonly times: number[];
   readonly ids: DeduplicationId[];
-  readonly reply: Promise<ScheduleReply>;
+  readonly reply: Promise<ReplyOf<'schedule'>>;
 }
 
 /** The broker reads a whole batch to deliver one of its messages. */

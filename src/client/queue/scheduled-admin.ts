@@ -11,7 +11,7 @@ import {
   type ScheduleHandle,
 } from '../../model/schedule.ts';
 import { checkName } from '../../model/topic.ts';
-import type { ScheduledCount } from '../../requests/scheduling.ts';
+import type { ScheduledCount } from '../../requests/calls/scheduling.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
 import type { CallOptions, DryRunOptions } from '../network/call.ts';

@@ -3,7 +3,7 @@ import { decompress } from '../../compression/compression.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
 import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
 import { openRecords } from '../../model/record.ts';
-import type { ReceivedPart } from '../../requests/named-queues.ts';
+import type { ReceivedPart } from '../../requests/calls/named-queues.ts';
 import { CallboardError } from '../errors.ts';
 
 export function deliveriesOf({ queue, messages, batches = [], leases = [] }: ReceivedPart): readonly Delivery[] {

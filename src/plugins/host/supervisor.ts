@@ -6,7 +6,7 @@ import { failed, ok } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { type PluginStatus, withPluginState } from '../../model/plugins.ts';
 import { STALL_MS, stalledSinceOf, withStalledState } from '../../model/stalls.ts';
-import type { ActorStatus } from '../../requests/cluster.ts';
+import type { ActorStatus } from '../../requests/calls/cluster.ts';
 import {
   type ChainedIntercept,
   type InterceptOutcome,

@@ -1,7 +1,7 @@
 /** The live supervision tree: nodes, shards, actor kinds, actors and their children. */
 
 import { useState } from 'preact/hooks';
-import type { ActorStatus, NodeTree, ShardTree } from '../../requests/cluster.ts';
+import type { ActorStatus, NodeTree, ShardTree } from '../../requests/calls/cluster.ts';
 import { useApi } from '../api.ts';
 import { Icon } from '../components/icon.tsx';
 import { Badge, Bar, Card, Page, Pending, Stat, Stats } from '../components/layout.tsx';

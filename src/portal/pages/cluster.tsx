@@ -1,7 +1,7 @@
 /** Nodes, partition groups and moves. */
 import { MIB } from '../../model/limits.ts';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
-import type { ClusterStatus, MoveStatus, NodeStatus } from '../../requests/cluster.ts';
+import type { ClusterStatus, MoveStatus, NodeStatus } from '../../requests/calls/cluster.ts';
 import { dryRun, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Bar, Card, Empty, Page, Pending, type Tone } from '../components/layout.tsx';

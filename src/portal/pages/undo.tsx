@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { Impact } from '../../model/impact.ts';
 import { impactLines } from '../../model/impact-text.ts';
 import { showTime } from '../../model/units.ts';
-import type { Undoable } from '../../requests/undo.ts';
+import type { Undoable } from '../../requests/calls/undo.ts';
 import { dryRun, onUndoable, path, previewed, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Empty, Links, Page } from '../components/layout.tsx';

@@ -1,7 +1,7 @@
 /** Maps ACL rules to and from Kafka's bindings. Rules on resource types that Kafka lacks are invisible to its clients. */
 import type { AclRule, Action, ResourceType } from '../../model/access.ts';
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
-import type { SessionAccess } from '../../requests/access.ts';
+import type { SessionAccess } from '../../requests/session-access.ts';
 import type { CreateAclsRequest } from './calls/create-acls.ts';
 import type { DescribeAclsRequest } from './calls/describe-acls.ts';
 import { controllerErrorOf, errorOf, errors } from './faults.ts';

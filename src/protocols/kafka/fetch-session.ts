@@ -9,7 +9,7 @@ import type { PartitionId } from '../../model/ids.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { FETCH_BYTES_MAX } from '../../model/limits.ts';
 import { PartitionMap } from '../../model/partition-map.ts';
-import type { FetchReply, FetchRequest } from '../../requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { LEADER_EPOCH, namedEpoch } from './broker-constants.ts';
 import type { FetchRequest as KafkaFetch } from './calls/fetch.ts';
@@ -130,10 +130,10 @@ export class KafkaFetchSession {
 
   /** Builds the internal fetch, which also syncs the internal session with the client's positions. */
   request(
-    fetch: Pick<FetchRequest, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted' | 'flushed'>,
+    fetch: Pick<RequestOf<'fetch'>, 'bytesMin' | 'bytesMax' | 'waitMs' | 'uncommitted' | 'flushed'>,
     whole: boolean,
-  ): FetchRequest {
-    const add: FetchRequest['add'][number][] = [];
+  ): RequestOf<'fetch'> {
+    const add: RequestOf<'fetch'>['add'][number][] = [];
     for (const entry of this.#dirty) {
       const topicPartition = entry.inSync ? undefined : entry.place;
       if (topicPartition === undefined) continue;
@@ -166,7 +166,7 @@ export class KafkaFetchSession {
   }
 
   /** Advances the positions past the records in an internal reply. */
-  applyReply({ session, parts }: FetchReply): void {
+  applyReply({ session, parts }: ReplyOf<'fetch'>): void {
     this.#nodeSession = session;
     for (const part of parts) {
       const entry = this.at(part);
@@ -183,7 +183,7 @@ export class KafkaFetchSession {
    * Resets after a failed internal fetch, which leaves the internal session's state unknown.
    * @returns a request that closes that session, if there is one. The next fetch opens a new session.
    */
-  reset(): FetchRequest | undefined {
+  reset(): RequestOf<'fetch'> | undefined {
     const session = this.#nodeSession;
     this.#nodeSession = 0;
     this.#drop.length = 0;

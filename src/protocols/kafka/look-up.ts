@@ -3,7 +3,7 @@ import { failed, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
 import type { Topic } from '../../model/topic.ts';
-import type { ResolveRequest } from '../../requests/request.ts';
+import type { RequestOf } from '../../requests/request.ts';
 import { ask, type HandlerSteps, zip } from './handler-steps.ts';
 
 /** Pairs each entry of a request with the topic that it names. */
@@ -30,7 +30,7 @@ export function lookUpIds(ids: readonly TopicId[]): HandlerSteps<readonly Result
 
 function* inPortions<T>(
   all: readonly T[],
-  request: (some: readonly T[]) => ResolveRequest,
+  request: (some: readonly T[]) => RequestOf<'resolve'>,
 ): HandlerSteps<readonly Result<Topic>[]> {
   const found: Result<Topic>[] = [];
   for (let from = 0; from < all.length; from += NAMES_PER_REQUEST_MAX) {

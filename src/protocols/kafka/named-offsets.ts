@@ -4,7 +4,7 @@
  */
 import type { Fault } from '../../model/faults.ts';
 import type { Offset } from '../../model/ids.ts';
-import type { CommitOffsetsRequest } from '../../requests/classic.ts';
+import type { RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { coordinatorErrorOf } from './faults.ts';
 import { checkGroup } from './group-names.ts';
@@ -19,7 +19,7 @@ interface RequestEntry {
   readonly committedLeaderEpoch: number;
   readonly committedMetadata: string | null;
 }
-type GroupOffset = CommitOffsetsRequest['offsets'][number];
+type GroupOffset = RequestOf<'commitOffsets'>['offsets'][number];
 
 /**
  * Returns the topics of the response.

@@ -3,7 +3,7 @@
  * batch. The declaration in calls/produce.ts defines the format, and a property test compares the two.
  */
 import type { PartitionIndex } from '../../model/ids.ts';
-import type { ProduceReply, TopicKey } from '../../requests/request.ts';
+import type { ProduceReply, TopicKey } from '../../requests/calls/produce.ts';
 import { produce } from './calls/produce.ts';
 import { HEAD_BYTES, type Head } from './codec/frame.ts';
 import { Reader } from './codec/reader.ts';

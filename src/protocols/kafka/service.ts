@@ -10,7 +10,7 @@ import type { HostPort } from '../../model/host-port.ts';
 import type { Epoch } from '../../model/ids.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 import type { TopicSettings } from '../../model/topic.ts';
-import type { SessionAccess } from '../../requests/access.ts';
+import type { SessionAccess } from '../../requests/session-access.ts';
 import type { AnyCall, Call } from './codec/call.ts';
 import type { Members, ReadOf, WriteOf } from './codec/schema.ts';
 import type { KafkaFetchSession } from './fetch-session.ts';

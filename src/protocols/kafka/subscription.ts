@@ -7,9 +7,9 @@
  *     user data:    | length int32, -1: null | bytes |
  */
 import { writeInt16, writeInt32 } from '../../model/bytes.ts';
+import type { NamedPartitions } from '../../model/group.ts';
 import { NAME_CHARS_MAX } from '../../model/limits.ts';
 import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
-import type { NamedPartitions } from '../../requests/classic.ts';
 import { Reader } from './codec/reader.ts';
 
 /** The protocol type of consumer groups. */

@@ -3,15 +3,14 @@
  * session.ts.
  */
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
-import type { NativeCallName, Reply, ReplyOf, Request, RequestOf } from '../../requests/request.ts';
-import type { Call, Direction } from './call.ts';
-import { HELLO_KIND, type Hello, type HelloAnswer, hello, helloAnswer } from './calls/hello.ts';
-import { readProduceFast } from './calls/produce-fields.ts';
+import type { NativeCallName, Reply, Request } from '../../requests/request.ts';
+import { faultShape, type Shape, ValidationContext } from '../../requests/shapes/shape.ts';
 import { callOfKind, calls } from './calls.ts';
 import { withCompatibleTopics } from './compatible-topics.ts';
 import { buildFrame, type FieldsCodec, type Frame, REFUSED_KIND, RESPONSE_BIT } from './frame.ts';
+import { HELLO_KIND, type Hello, type HelloAnswer, hello, helloAnswer } from './hello.ts';
+import { readProduceFast } from './produce-fields.ts';
 import { isPlainMap } from './scan.ts';
-import { faultShape, type Shape, ValidationContext } from './shape.ts';
 
 /** A decoded client frame. */
 export type Incoming =
@@ -29,8 +28,8 @@ export function encodeHello(codec: FieldsCodec, correlation: number, value: Hell
 }
 
 export function encodeRequest(codec: FieldsCodec, correlation: number, request: Request): readonly Uint8Array[] {
-  const call: Call<NativeCallName> = calls[request.call as NativeCallName] as never;
-  const { fields, raw } = call.request.write(request as RequestOf<NativeCallName>);
+  const call = calls[request.call as NativeCallName];
+  const { fields, raw } = call.request.write(request);
   return buildFrame(call.kind, correlation, codec.encode(fields), raw);
 }
 
@@ -48,8 +47,7 @@ export function decodeResponse(codec: FieldsCodec, frame: Frame): Result<Decoded
   const name = (frame.kind & RESPONSE_BIT) === 0 ? undefined : callOfKind(frame.kind & ~RESPONSE_BIT);
   if (name === undefined) return failed('BAD_FRAME', `unknown response kind ${frame.kind}`);
   const context = new ValidationContext(false);
-  const direction: Direction<Reply> = calls[name].reply as never;
-  const reply = direction.read(fields, frame.raw, context);
+  const reply = named(name, calls[name].reply.read(fields, frame.raw, context));
   return reply === undefined ? { ok: false, fault: context.fault() } : ok({ type: 'reply', reply });
 }
 
@@ -74,8 +72,7 @@ export function decodeRequest(codec: FieldsCodec, frame: Frame): Result<Incoming
     return value.ok ? ok({ type: 'hello', hello: value.value }) : value;
   }
   const context = new ValidationContext(true);
-  const direction: Direction<Request> = calls[name].request as never;
-  const request = direction.read(fields, frame.raw, context);
+  const request = named(name, calls[name].request.read(fields, frame.raw, context));
   return request === undefined ? { ok: false, fault: context.fault() } : ok({ type: 'request', request });
 }
 
@@ -90,13 +87,19 @@ export function encodeHelloResponse(
 /** Returns buffers to write in order: the header and fields, then the reply's batches, which are not copied. */
 export function encodeReply(codec: FieldsCodec, correlation: number, reply: Reply): readonly Uint8Array[] {
   if (reply.call === 'refused') return encodeFault(codec, correlation, reply.fault);
-  const call: Call<NativeCallName> = calls[reply.call as NativeCallName] as never;
-  const { fields, raw } = call.reply.write(withCompatibleTopics(reply) as ReplyOf<NativeCallName>);
+  const call = calls[reply.call as NativeCallName];
+  const { fields, raw } = call.reply.write(withCompatibleTopics(reply));
   return buildFrame(call.kind | RESPONSE_BIT, correlation, codec.encode(fields), raw);
 }
 
 export function encodeFault(codec: FieldsCodec, correlation: number, fault: Fault): readonly Uint8Array[] {
   return buildFrame(REFUSED_KIND, correlation, codec.encode(fault), []);
+}
+
+/** A decoded message is a new object, so it need not be copied. */
+function named<T extends { call: string }>(call: NativeCallName, message: T | undefined): T | undefined {
+  if (message !== undefined) message.call = call;
+  return message;
 }
 
 function readWhole<T>(shape: Shape<T>, fields: unknown, strict: boolean): Result<T> {

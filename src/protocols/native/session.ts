@@ -6,11 +6,11 @@
 import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
-import { OPEN_ACCESS, type SessionAccess } from '../../requests/access.ts';
-import type { ProduceRequest, Reply } from '../../requests/request.ts';
+import type { ProduceRequest } from '../../requests/calls/produce.ts';
+import type { Reply } from '../../requests/request.ts';
+import { OPEN_ACCESS, type SessionAccess } from '../../requests/session-access.ts';
 import type { ProduceCall, ProtocolSession, SessionAction } from '../session.ts';
-import { type Hello, type HelloAnswer, PROGRESS_NOTICES, STOP_NOTICE } from './calls/hello.ts';
-import { produce } from './calls/produce.ts';
+import { calls } from './calls.ts';
 import { decodeRequest, encodeFault, encodeHelloResponse, encodeReply } from './codec.ts';
 import {
   buildFrame,
@@ -24,12 +24,15 @@ import {
   openFrame,
   PROGRESS_KIND,
 } from './frame.ts';
+import { type Hello, type HelloAnswer, PROGRESS_NOTICES, STOP_NOTICE } from './hello.ts';
 
 /** The node information sent in every hello response. */
 export type About = Omit<HelloAnswer, 'version'>;
 
 /** These ids grant no rights. A client that claims one only gets a connection that may be closed for a newer one. */
 const OPERATOR_CLIENTS: readonly string[] = ['callboard-cli', 'callboard-admin'];
+
+const PRODUCE_KIND = calls.produce.kind;
 
 export class NativeSession implements ProtocolSession {
   readonly headBytes = HEADER_BYTES;
@@ -71,7 +74,7 @@ export class NativeSession implements ProtocolSession {
   }
 
   isProduce(frame: Uint8Array): boolean {
-    return frame[KIND_AT] === produce.kind;
+    return frame[KIND_AT] === PRODUCE_KIND;
   }
 
   produce(bytes: Uint8Array): ProduceCall {

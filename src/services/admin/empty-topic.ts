@@ -4,14 +4,14 @@ import { mayBeOwned } from '../../model/components.ts';
 import { droppedFor, handlesMessages, impactUnknown } from '../../model/dependents.ts';
 import { id, type Offset } from '../../model/ids.ts';
 import type { Impact } from '../../model/impact.ts';
-import type { DeleteRecordsReply } from '../../requests/request.ts';
+import type { ReplyOf } from '../../requests/request.ts';
 import type { Broker } from './broker.ts';
 import { sum } from './monitoring/collect.ts';
 import type { Session } from './session.ts';
 
 const NOTES = ['This cannot be undone.', 'Messages that arrive later, also delayed ones, are kept.'];
 
-const faultsOf = ({ parts }: DeleteRecordsReply) => parts.flatMap((part) => ('fault' in part ? part.fault : []));
+const faultsOf = ({ parts }: ReplyOf<'deleteRecords'>) => parts.flatMap((part) => ('fault' in part ? part.fault : []));
 
 export async function emptyTopic(broker: Broker, session: Session, name: string, dryRun: boolean): Promise<Impact> {
   session.require('delete', { type: 'topic', name });

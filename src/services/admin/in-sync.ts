@@ -1,5 +1,5 @@
 /** The check behind `/health/in-sync`: whether this node's replicas have caught up with their leaders. */
-import type { ClusterStatus } from '../../requests/cluster.ts';
+import type { ClusterStatus } from '../../requests/calls/cluster.ts';
 
 type Status = Pick<ClusterStatus, 'node' | 'groups'>;
 

@@ -16,7 +16,7 @@ import {
   type ReportRows,
   type VhostListing,
 } from '../../model/amqp/management.ts';
-import type { AmqpRequest } from '../../requests/amqp.ts';
+import type { RequestOf } from '../../requests/request.ts';
 import { ManagementError, missing, unlessRefused } from './errors.ts';
 
 type Fields<Name> = Omit<Extract<ManagementAction, { action: Name }>, 'action'>;
@@ -134,7 +134,7 @@ export class Management {
   }
 
   async #call<T>(
-    action: AmqpRequest['action'],
+    action: RequestOf<'amqp'>['action'],
     name: string,
     value: unknown,
     dryRun = false,

@@ -4,7 +4,7 @@
  */
 import type { AclRule } from '../../model/access.ts';
 import type { VhostListing } from '../../model/amqp/management.ts';
-import type { UserDescription } from '../../requests/access.ts';
+import type { UserDescription } from '../../requests/calls/access.ts';
 import { missing } from './errors.ts';
 import { chunks, type Management } from './management.ts';
 import {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Logger } from '../../../runtime/ports.ts';
 import type { AuditEvent, Principal } from '../../model/access.ts';
 import { tryParseJson } from '../../model/json.ts';
-import type { AuditEntry } from '../../requests/access.ts';
+import type { AuditEntry } from '../../requests/calls/access.ts';
 
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const OLD_FILES = 9;

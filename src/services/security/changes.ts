@@ -25,7 +25,7 @@ import {
 } from '../../model/password-hash.ts';
 import { Refusal } from '../../model/refusal.ts';
 import { checkName } from '../../model/topic.ts';
-import type { AlterScramRequest, AlterUserRequest } from '../../requests/access.ts';
+import type { RequestOf } from '../../requests/request.ts';
 import type { Keyring } from '../../settings/keyring.ts';
 import { credentialOf, isLongSecret, type Passwords, SECRET_CHARS_MAX } from './passwords.ts';
 
@@ -81,7 +81,7 @@ function previousOf(
 
 export async function alterUser(
   policy: Policy,
-  request: Omit<AlterUserRequest, 'call'>,
+  request: Omit<RequestOf<'alterUser'>, 'call'>,
   passwords: Passwords,
   keyring: Keyring,
 ): Promise<DocumentWrite> {
@@ -159,7 +159,7 @@ export function resealSecrets(policy: Policy, keyring: Keyring): DocumentWrite[]
   return writes;
 }
 
-export function alterScram(policy: Policy, { name, changes }: AlterScramRequest): DocumentWrite {
+export function alterScram(policy: Policy, { name, changes }: RequestOf<'alterScram'>): DocumentWrite {
   const before = policy.accounts.get(name);
   // The client has chosen its own salt, under which the previous password would not work.
   if (before?.previous !== undefined)

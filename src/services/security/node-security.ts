@@ -20,7 +20,7 @@ import {
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import { id } from '../../model/ids.ts';
 import { Refusal } from '../../model/refusal.ts';
-import type { AccessReply, AccessRequest } from '../../requests/access.ts';
+import type { AccessReply, AccessRequest } from '../../requests/calls/access.ts';
 import { hasEncryptionKeys, keepsAuditLog, policyOptionsOf, tlsOf } from '../../settings/auth.ts';
 import { isClustered } from '../../settings/cluster.ts';
 import type { Settings } from '../../settings/settings.ts';

@@ -7,7 +7,7 @@ import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import { parseForeignHash, type ScramCredential } from '../../model/password-hash.ts';
 import { Refusal } from '../../model/refusal.ts';
-import type { SaltedPassword } from '../../requests/access.ts';
+import type { SaltedPassword } from '../../requests/calls/access.ts';
 
 const ITERATIONS = 8_192;
 const SALT_BYTES = 18;

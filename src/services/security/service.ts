@@ -11,7 +11,7 @@ import { type DocumentWrite, ERASE_HISTORY } from '../../model/metadata/document
 import { Refusal } from '../../model/refusal.ts';
 import { type Ask, Broker, faultOf } from '../../plugins/broker.ts';
 import { PluginOptions } from '../../plugins/plugin-options.ts';
-import type { AccessReply, AccessRequest, UserDescription } from '../../requests/access.ts';
+import type { AccessReply, AccessRequest, UserDescription } from '../../requests/calls/access.ts';
 import { acceptsSecrets, acceptsTokens, hasEncryptionKeys } from '../../settings/auth.ts';
 import { type Keyring, keyringOf } from '../../settings/keyring.ts';
 import { defaultShards } from '../../settings/memory.ts';

@@ -7,7 +7,7 @@ import { SASL_MECHANISMS } from '../../model/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
-import type { AccessRequest } from '../../requests/access.ts';
+import type { AccessRequest } from '../../requests/calls/access.ts';
 import { checkMechanism, keepsAuditLog, policyOptionsOf } from '../../settings/auth.ts';
 import type { LiveSettings } from '../../settings/live.ts';
 import { identify } from './identify.ts';

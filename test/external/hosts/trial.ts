@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import type { Admin } from '../../../src/client/admin.ts';
 import { connect } from '../../../src/client/index.ts';
-import type { ClusterStatus } from '../../../src/requests/cluster.ts';
+import type { ClusterStatus } from '../../../src/requests/calls/cluster.ts';
 import { BIN } from '../../support/node.ts';
 import { until } from '../../support/until.ts';
 import { CLIENTS, Ledger, PARTITIONS, TOPIC } from './clients.ts';

@@ -3,7 +3,7 @@ import test from 'ava';
 import { id } from '../../../src/model/ids.ts';
 import { ERASE_HISTORY, type MetadataDocument } from '../../../src/model/metadata/documents.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { CommittedReply, HeartbeatReply } from '../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import { coordinator, StorageNode } from '../../support/actors/state-storage-world.ts';
 import { sized } from '../../support/long.ts';
 import { seedsUpTo } from '../../support/seeds.ts';
@@ -27,17 +27,17 @@ for (const [seed, shards] of [
     for (let life = 0; life < 5; life++) {
       const found = node.ask(`metadata-cache/${shards - 1}`, { type: 'resolve', topic: 'orders', create: false });
       t.deepEqual(found.topic, topic);
-      const { parts } = node.call<CommittedReply>({ call: 'committed', group: GROUP, places: [place] });
+      const { parts } = node.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP, places: [place] });
       t.true(
         (parts[0]?.offset ?? -1) >= answered,
         `run ${life}: offset is ${parts[0]?.offset}, but ${answered} was acknowledged`,
       );
       // The previous run's member must have survived the restart.
       const base = { call: 'heartbeat', group: GROUP, waitMs: 0 } as const;
-      if (life > 0) t.is(node.call<HeartbeatReply>({ ...base, member: `m${life - 1}`, epoch: -1 }).epoch, -1);
+      if (life > 0) t.is(node.call<ReplyOf<'heartbeat'>>({ ...base, member: `m${life - 1}`, epoch: -1 }).epoch, -1);
       const member = `m${life}`;
       const sessionMs = 1_800_000;
-      const joined = node.call<HeartbeatReply>({ ...base, member, epoch: 0, topics: ['orders'], sessionMs });
+      const joined = node.call<ReplyOf<'heartbeat'>>({ ...base, member, epoch: 0, topics: ['orders'], sessionMs });
       t.true(joined.epoch > epoch, `epoch ${joined.epoch} after ${epoch}`);
       t.deepEqual(joined.assignment, [{ topic: topic.id, partitions: [0, 1] as never }]);
       epoch = joined.epoch;

@@ -18,7 +18,7 @@ import {
 import { isControl } from '../../../src/model/control.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
-import type { Cut, LogId } from '../../../src/requests/backups.ts';
+import type { Cut, LogId } from '../../../src/requests/calls/backups.ts';
 import type { Request } from '../../../src/requests/request.ts';
 import type { SimulatedClient } from '../../../src/testing/simulation/client.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';

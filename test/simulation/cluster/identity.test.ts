@@ -1,6 +1,6 @@
 /** Empty nodes and strangers: neither creates a second cluster or takes a member's place. */
 import test from 'ava';
-import type { ClusterStatus } from '../../../src/requests/cluster.ts';
+import type { ClusterStatus } from '../../../src/requests/calls/cluster.ts';
 import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
 import { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { Scenario } from '../../support/replication/scenario.ts';

@@ -3,7 +3,7 @@ import test from 'ava';
 import { batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { FetchRequest } from '../../../src/requests/request.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { Scenario } from '../../support/replication/scenario.ts';
 
@@ -16,7 +16,7 @@ function follow(scenario: Scenario, rack: string, offset = 0): (number | string)
   const topic = scenario.node(2).metadata?.topic('subject')?.id as TopicId;
   const seen: (number | string)[] = [];
   function* read(): Task {
-    let add: FetchRequest['add'] = [{ topic, partition: id(0), offset: id(offset), bytesMax: MIB }];
+    let add: RequestOf<'fetch'>['add'] = [{ topic, partition: id(0), offset: id(offset), bytesMax: MIB }];
     for (let session = 0; ; add = []) {
       const limits = { bytesMin: 1, bytesMax: MIB, waitMs: 500 };
       const reply = yield* cluster.call(client, { call: 'fetch', session, rack, add, drop: [], ...limits });

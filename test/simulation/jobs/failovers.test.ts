@@ -11,7 +11,7 @@ import { id } from '../../../src/model/ids.ts';
 import { JOB, RESULT_PARTITIONS } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { Delivery } from '../../../src/model/queue.ts';
-import type { SchedulingRequest } from '../../../src/requests/scheduling.ts';
+import type { SchedulingRequest } from '../../../src/requests/calls/scheduling.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
 import { Broker, textOf } from '../queues/broker.ts';

@@ -18,7 +18,7 @@ import {
   TRACE_COMMAND,
   type TracedMessage,
 } from '../../../src/model/trace.ts';
-import type { QueueReply, QueueRequest, SingleQueueRequest } from '../../../src/requests/queues.ts';
+import type { QueueReply, QueueRequest, SingleQueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import type { Run } from '../cluster/run.ts';

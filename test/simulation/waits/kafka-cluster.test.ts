@@ -13,7 +13,7 @@ import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import type { FetchRequest, Reply, Request } from '../../../src/requests/request.ts';
+import type { Reply, Request, RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { joinRequest, newGroup, syncRequest } from '../../support/kafka/group-requests.ts';
 import { batch, fetchRequest, newName, produceRequest } from '../../support/kafka/requests.ts';
@@ -228,7 +228,7 @@ function* native(request: Request, client = cluster.client('native')): Task<Repl
 
 function nativeFetch(name: string, offset: number, bytesMin: number) {
   const topic = scenario.node(1).metadata?.topic(name)?.id ?? id(0);
-  const add: FetchRequest['add'] = [{ topic, partition: id(0), offset: id(offset), bytesMax: MIB }];
+  const add: RequestOf<'fetch'>['add'] = [{ topic, partition: id(0), offset: id(offset), bytesMax: MIB }];
   const reply = waiting(native({ call: 'fetch', session: 0, add, drop: [], bytesMin, bytesMax: MIB, waitMs: WAIT_MS }));
   return () => {
     const fetched = reply();

@@ -1,7 +1,7 @@
 /** Floods of valid hellos, connections, fetch sessions, members and partitions. Each hits a limit and leaks nothing. */
 import test from 'ava';
 import { FETCH_SESSIONS_MAX, MIB, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../src/model/limits.ts';
-import { HELLO_KIND } from '../../../src/protocols/native/calls/hello.ts';
+import { HELLO_KIND } from '../../../src/protocols/native/hello.ts';
 import {
   codeOf,
   type Fields,

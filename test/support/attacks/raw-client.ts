@@ -2,9 +2,9 @@
 import { connect, type Socket } from 'node:net';
 import { decode, encode } from '@msgpack/msgpack';
 import type { FaultCode } from '../../../src/model/faults.ts';
-import { HELLO_KIND } from '../../../src/protocols/native/calls/hello.ts';
 import { calls } from '../../../src/protocols/native/calls.ts';
 import { HEADER_BYTES, REFUSED_KIND } from '../../../src/protocols/native/frame.ts';
+import { HELLO_KIND } from '../../../src/protocols/native/hello.ts';
 import type { NativeCallName } from '../../../src/requests/request.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;

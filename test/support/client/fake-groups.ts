@@ -5,13 +5,7 @@ import { commit } from '../../../src/core/group/offsets/offsets.ts';
 import { partitionKey, toTopicPartitions } from '../../../src/core/group/partition-sets.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type {
-  CommitRequest,
-  CommittedRequest,
-  HeartbeatRequest,
-  Reply,
-  Request,
-} from '../../../src/requests/request.ts';
+import type { Reply, Request, RequestOf } from '../../../src/requests/request.ts';
 
 export class FakeGroups {
   readonly #groups = new Groups();
@@ -48,7 +42,7 @@ export class FakeGroups {
     return this.#groups.get(group)?.offsets.get(partitionKey(topic.id, partition))?.offset ?? -1;
   }
 
-  #heartbeat(request: HeartbeatRequest): Reply {
+  #heartbeat(request: RequestOf<'heartbeat'>): Reply {
     const refusal = this.#apply(handleHeartbeat(this.#groups, this.#topics, request, { client: 'test', host: '' }));
     if (refusal !== null) return { call: 'refused', fault: refusal };
     const member = this.#groups.get(request.group)?.members.get(request.member);
@@ -57,14 +51,14 @@ export class FakeGroups {
     return { ...base, epoch: member.epoch, assignment: toTopicPartitions(member.assigned) };
   }
 
-  #commit(request: CommitRequest): Reply {
+  #commit(request: RequestOf<'commit'>): Reply {
     const decision = commit(this.#groups, this.#topics, request, 0);
     if (!decision.ok) return { call: 'refused', fault: decision.fault };
     if (decision.value.record !== null) this.#groups.apply(decision.value.record);
     return { call: 'commit', parts: decision.value.parts };
   }
 
-  #committed({ group, places = [] }: CommittedRequest): Reply {
+  #committed({ group, places = [] }: RequestOf<'committed'>): Reply {
     const offsets = this.#groups.get(group)?.offsets;
     const parts = places.map(({ topic, partition }) => {
       const entry = offsets?.get(partitionKey(topic, partition));

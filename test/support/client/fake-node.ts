@@ -14,10 +14,11 @@ import { checkBatch } from '../../../src/model/batch-check.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
-import { TOPICS_BY_ID } from '../../../src/protocols/native/calls/hello.ts';
 import { decodeRequest, encodeHelloResponse, encodeReply } from '../../../src/protocols/native/codec.ts';
 import { measure, openFrame } from '../../../src/protocols/native/frame.ts';
-import type { FetchRequest, ProduceRequest, Reply, Request } from '../../../src/requests/request.ts';
+import { TOPICS_BY_ID } from '../../../src/protocols/native/hello.ts';
+import type { ProduceRequest } from '../../../src/requests/calls/produce.ts';
+import type { Reply, Request, RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import { FakeGroups } from './fake-groups.ts';
 
@@ -172,7 +173,7 @@ export class FakeNode implements Transport {
     return { offset: id(at === 'begin' ? found.begin : found.end), timestamp: -1 };
   }
 
-  #fetch(request: FetchRequest, sessions: Map<number, Session>): Reply {
+  #fetch(request: RequestOf<'fetch'>, sessions: Map<number, Session>): Reply {
     const number = request.session === 0 ? sessions.size + 1 : request.session;
     const session = request.session === 0 ? { places: new Map() } : sessions.get(number);
     if (session === undefined) return { call: 'refused', fault: fault('INVALID_REQUEST', 'no such session') };

@@ -27,7 +27,8 @@ import {
 } from '../../../src/model/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
 import * as functions from '../../../src/node/pool-functions.ts';
-import type { AcquireRequest, QueueReply, SingleQueueRequest } from '../../../src/requests/queues.ts';
+import type { QueueReply, SingleQueueRequest } from '../../../src/requests/calls/queues.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
 import { composeSimulated, planOf } from '../../../src/testing/simulation/node.ts';
 import { HOST } from '../../simulation/address.ts';
 
@@ -164,7 +165,7 @@ export class QueueNode {
     return queue;
   }
 
-  acquire(queue: QueueRef, options: Partial<AcquireRequest> = {}): readonly Delivery[] {
+  acquire(queue: QueueRef, options: Partial<RequestOf<'acquire'>> = {}): readonly Delivery[] {
     return this.call({ call: 'acquire', queue, messagesMax: 10_000, bytesMax: MIB, waitMs: 0, ...options }).messages;
   }
 

@@ -8,7 +8,8 @@ import type { ReconnectingConnection } from '../../../src/client/network/reconne
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { TopicSettings } from '../../../src/model/topic.ts';
-import type { ProduceReply, Request } from '../../../src/requests/request.ts';
+import type { ProduceReply } from '../../../src/requests/calls/produce.ts';
+import type { Request } from '../../../src/requests/request.ts';
 import { bytesOf, endOf, type History, type PartitionHistory, type SentBatch } from './history.ts';
 import type { Trace } from './trace.ts';
 

@@ -15,8 +15,7 @@ import {
   type QueueSettings,
 } from '../../../src/model/queue.ts';
 import type { Topic } from '../../../src/model/topic.ts';
-import type { ReceiveRequest } from '../../../src/requests/named-queues.ts';
-import type { Reply, ReplyOf, Request } from '../../../src/requests/request.ts';
+import type { Reply, ReplyOf, Request, RequestOf } from '../../../src/requests/request.ts';
 import { shardSecurity } from '../../../src/services/security/shard-security.ts';
 import { LiveSettings } from '../../../src/settings/live.ts';
 import type { SimulatedClient } from '../../../src/testing/simulation/client.ts';
@@ -168,7 +167,7 @@ export class Subject {
     return cluster.nodes[this.node.id % 3] as SimulatedNode;
   }
 
-  get poll(): ReceiveRequest {
+  get poll(): RequestOf<'receive'> {
     const limits = { messagesMax: 10, bytesMax: 10_000, waitMs: POLL_MS };
     return { call: 'receive', name: this.name, owner: 'worker', places: [this.place], ...limits };
   }

@@ -7,21 +7,12 @@ import { batchesIn, hasValidCrc, readBaseOffset } from '../../../src/model/batch
 import { id } from '../../../src/model/ids.ts';
 import { REQUESTS_IN_FLIGHT_MAX, UNSENT_BYTES_MAX } from '../../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
-import type {
-  DescribeTopicReply,
-  FetchReply,
-  FetchRequest,
-  GroupsReply,
-  NodeReply,
-  OffsetsReply,
-  ProduceReply,
-  RefusedReply,
-  ResolveReply,
-} from '../../../src/requests/request.ts';
+import type { ProduceReply } from '../../../src/requests/calls/produce.ts';
+import type { RefusedReply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { batchOf, inWorld, place, produce, SOME_GROUP } from '../../support/actors/connection/world.ts';
 import { until } from '../../support/until.ts';
 
-const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
+const fetchOf = (fields: Partial<RequestOf<'fetch'>>): RequestOf<'fetch'> => ({
   call: 'fetch',
   session: 0,
   add: [],
@@ -42,7 +33,7 @@ test('small and large batches produced to two shards can be fetched', async (t) 
       { ...place(0), baseOffset: id(0), beginOffset: id(0) },
       { ...place(1), baseOffset: id(0), beginOffset: id(0) },
     ]);
-    const fetched = await client.ask<FetchReply>(fetchOf({ add: [add(0), add(1)], bytesMin: 200_000 }));
+    const fetched = await client.ask<ReplyOf<'fetch'>>(fetchOf({ add: [add(0), add(1)], bytesMin: 200_000 }));
     const sizes = fetched.parts.map((part) => [part.partition, part.end, [...batchesIn(part.bytes)].length]);
     t.deepEqual(sizes.sort(), [
       [0, 3, 1],
@@ -112,20 +103,20 @@ test('a request to an unresponsive partition times out without blocking others',
 test('a long-polling fetch responds once, when records arrive or it times out', async (t) => {
   await inWorld(async (world) => {
     const [reader, writer] = [await world.client(0), await world.client(1)];
-    const opened = await reader.ask<FetchReply>(fetchOf({ add: [add(0), add(1)], waitMs: 0 }));
+    const opened = await reader.ask<ReplyOf<'fetch'>>(fetchOf({ add: [add(0), add(1)], waitMs: 0 }));
     t.deepEqual(opened.parts, []);
     const waiting = reader.send(fetchOf({ session: opened.session }));
     await writer.ask(produce([1, batchOf(4)]));
-    const fetched = (await reader.reply(waiting)) as FetchReply;
+    const fetched = (await reader.reply(waiting)) as ReplyOf<'fetch'>;
     t.deepEqual(
       fetched.parts.map((part) => [part.partition, part.end]),
       [[1, 4]] as never,
     );
     const began = Date.now();
-    const empty = await reader.ask<FetchReply>(fetchOf({ session: opened.session, waitMs: 200 }));
+    const empty = await reader.ask<ReplyOf<'fetch'>>(fetchOf({ session: opened.session, waitMs: 200 }));
     t.deepEqual(empty.parts, []);
     t.true(Date.now() - began >= 199);
-    const closed = await reader.ask<FetchReply>(fetchOf({ session: opened.session, close: true }));
+    const closed = await reader.ask<ReplyOf<'fetch'>>(fetchOf({ session: opened.session, close: true }));
     t.is(closed.parts.length, 0);
     await until(() => world.unwatched.length === 2);
     t.like(await reader.ask(fetchOf({ session: opened.session })), {
@@ -138,7 +129,9 @@ test('a long-polling fetch responds once, when records arrive or it times out', 
 test('a waiting fetch survives a partition crash', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
-    const { session } = await client.ask<FetchReply>(fetchOf({ add: [{ ...add(0), ...place(0, 3) }], waitMs: 0 }));
+    const { session } = await client.ask<ReplyOf<'fetch'>>(
+      fetchOf({ add: [{ ...add(0), ...place(0, 3) }], waitMs: 0 }),
+    );
     const waiting = client.send(fetchOf({ session }));
     await pause(20);
     await client.ask(produce([0, batchOf(1), 3]));
@@ -146,7 +139,7 @@ test('a waiting fetch survives a partition crash', async (t) => {
     const log = world.logOf(67);
     const bytes = batchOf(2);
     log.append({ type: 'append', request: 1, acks: 'all', bytes }, () => {});
-    const fetched = (await client.reply(waiting)) as FetchReply;
+    const fetched = (await client.reply(waiting)) as ReplyOf<'fetch'>;
     t.deepEqual(
       fetched.parts.map((part) => [part.end, readBaseOffset(part.bytes)]),
       [[2, 0]] as never,
@@ -157,7 +150,11 @@ test('a waiting fetch survives a partition crash', async (t) => {
 test('metadata and admin requests are routed to the right actors', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
-    const resolved = await client.ask<ResolveReply>({ call: 'resolve', names: ['orders', 'nothing'], create: false });
+    const resolved = await client.ask<ReplyOf<'resolve'>>({
+      call: 'resolve',
+      names: ['orders', 'nothing'],
+      create: false,
+    });
     t.deepEqual(
       resolved.topics.map((one) => ('topic' in one ? one.topic.id : one.fault.code)),
       [1, 'UNKNOWN_TOPIC'] as never,
@@ -170,7 +167,7 @@ test('metadata and admin requests are routed to the right actors', async (t) => 
     t.like(await client.ask({ call: 'deleteTopic', name: 'new' }), { call: 'deleteTopic', topic: { name: 'new' } });
     t.like(await client.ask({ call: 'producer' }), { producerId: 7, epoch: 0 });
     await client.ask(produce([1, batchOf(5)]));
-    const offsets = await client.ask<OffsetsReply>({
+    const offsets = await client.ask<ReplyOf<'offsets'>>({
       call: 'offsets',
       parts: [
         { ...place(1), at: 'end' },
@@ -181,7 +178,7 @@ test('metadata and admin requests are routed to the right actors', async (t) => 
       offsets.parts.map((part) => ('fault' in part ? part.fault.code : part.offset)),
       [5, 'UNKNOWN_PARTITION'] as never,
     );
-    const described = await client.ask<DescribeTopicReply>({ call: 'describeTopic', name: 'orders' });
+    const described = await client.ask<ReplyOf<'describeTopic'>>({ call: 'describeTopic', name: 'orders' });
     t.deepEqual(
       described.partitions.map((one) => ('fault' in one ? one.fault : [one.id, one.end])),
       [
@@ -189,9 +186,9 @@ test('metadata and admin requests are routed to the right actors', async (t) => 
         [65, 5],
       ] as never,
     );
-    const groups = await client.ask<GroupsReply>({ call: 'groups' });
+    const groups = await client.ask<ReplyOf<'groups'>>({ call: 'groups' });
     t.deepEqual(groups.groups, [SOME_GROUP]);
-    const node = await client.ask<NodeReply>({ call: 'node' });
+    const node = await client.ask<ReplyOf<'node'>>({ call: 'node' });
     t.like(node, { version: '1.2.3', topics: 3, partitions: 4, storage: { freeBytes: 10, direct: true } });
     t.deepEqual(
       node.shards.map(({ shard, state }) => [shard, state]),
@@ -217,7 +214,7 @@ test('group calls go to one coordinator with the name of the client', async (t) 
 test('draining completes long polls and in-flight requests, then closes the connection', async (t) => {
   await inWorld(async (world) => {
     const client = await world.client();
-    const { session } = await client.ask<FetchReply>(fetchOf({ add: [add(0)], waitMs: 0 }));
+    const { session } = await client.ask<ReplyOf<'fetch'>>(fetchOf({ add: [add(0)], waitMs: 0 }));
     const fetch = client.send(fetchOf({ session }));
     const beat = client.send({ call: 'heartbeat', group: 'g', member: 'm', epoch: 0, waitMs: 60_000 });
     world.logOf(65).hold = true;
@@ -346,7 +343,7 @@ test('fetches that together exceed the response memory limit do not deadlock', a
       for (let n = 0; n < 8; n++) client.send(fetchOf(asked));
       await client.until(() => client.replies.length === before + 8, 50_000);
       const gave = ({ reply }: (typeof client.replies)[number]): boolean =>
-        (reply as FetchReply).parts.some(({ bytes }) => bytes.length > 0);
+        (reply as ReplyOf<'fetch'>).parts.some(({ bytes }) => bytes.length > 0);
       t.true(client.replies.slice(before).every(gave), 'none is empty');
     },
     { arenaBytes: 256 << 20 },

@@ -1,6 +1,6 @@
 /** KIP-848 groups on the real actor kernel: long polls, restarts, full disks, topic changes and shutdown. */
 import test from 'ava';
-import type { CommittedReply, DescribeGroupReply, HeartbeatReply } from '../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import {
   beatOf,
   codeOf,
@@ -17,15 +17,15 @@ import { batchOf } from '../../support/batches.ts';
 for (const shards of [1, 3]) {
   test(`a second member gets half the partitions after the first releases them, on ${shards} shard(s)`, (t) => {
     const { world: it, topic } = world(shards);
-    const first = it.call<HeartbeatReply>(joining('a'));
+    const first = it.call<ReplyOf<'heartbeat'>>(joining('a'));
     t.deepEqual(partitionsOf(first.assignment), [0, 1, 2, 3]);
     const held = it.asker.sendCall(beatOf({ member: 'a', epoch: first.epoch, waitMs: 5_000 }));
     it.settle();
     t.is(it.asker.answer(held), undefined, 'the heartbeat is held until there is an update');
 
-    const second = it.call<HeartbeatReply>(joining('b'));
+    const second = it.call<ReplyOf<'heartbeat'>>(joining('b'));
     t.deepEqual(second.assignment, [], 'nothing is free yet');
-    const told = it.asker.reply(held) as HeartbeatReply;
+    const told = it.asker.reply(held) as ReplyOf<'heartbeat'>;
     t.deepEqual(partitionsOf(told.assignment), [0, 1]);
     t.is(told.epoch, first.epoch, 'the epoch stays during revocation, so that the member can commit');
 
@@ -34,13 +34,13 @@ for (const shards of [1, 3]) {
     t.is(it.asker.answer(waiting), undefined);
     const kept = it.beat({ member: 'a', epoch: told.epoch, owned: owned(topic, 0, 1) });
     t.true(kept.epoch > told.epoch);
-    t.deepEqual(partitionsOf((it.asker.reply(waiting) as HeartbeatReply).assignment), [2, 3]);
+    t.deepEqual(partitionsOf((it.asker.reply(waiting) as ReplyOf<'heartbeat'>).assignment), [2, 3]);
   });
 }
 
 test('a held heartbeat times out with a response that has no assignment', (t) => {
   const { world: it } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
   it.advance(1_500);
   t.is(it.asker.answer(held), undefined);
@@ -54,13 +54,13 @@ test('a held heartbeat times out with a response that has no assignment', (t) =>
 
 test('a node restart fences no member and reuses no epoch', (t) => {
   const { world: it, topic } = world();
-  const first = it.call<HeartbeatReply>(joining('a'));
+  const first = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   it.call(joining('b'));
   it.beat({ member: 'a', epoch: first.epoch });
   const after = it.restart();
   const back = after.beat({ member: 'a', epoch: first.epoch, owned: owned(topic, 0, 1) });
   t.deepEqual(partitionsOf(back.assignment), [0, 1]);
-  const c = after.call<HeartbeatReply>(joining('c'));
+  const c = after.call<ReplyOf<'heartbeat'>>(joining('c'));
   t.true(c.epoch > back.epoch);
   after.advance(5_000);
   t.is(after.code(beatOf({ member: 'b', epoch: 2 })), undefined, 'sessions restart');
@@ -68,7 +68,7 @@ test('a node restart fences no member and reuses no epoch', (t) => {
 
 test('the assignment is resent to a member that still reports revoked partitions', (t) => {
   const { world: it, topic } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   it.call(joining('b'));
   // Ignore the response that revokes two partitions, as if it were lost on a live connection.
   it.beat({ member: 'a', epoch });
@@ -83,7 +83,7 @@ test('the assignment is resent to a member that still reports revoked partitions
 
 test('a member whose session expires is removed and its partitions are reassigned', (t) => {
   const { world: it, topic } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   it.call(joining('b'));
   it.beat({ member: 'a', epoch });
   const back = it.beat({ member: 'a', epoch, owned: owned(topic, 0, 1) });
@@ -98,7 +98,7 @@ test('a member whose session expires is removed and its partitions are reassigne
 
 test('a member that does not release partitions within the rebalance timeout is removed', (t) => {
   const { world: it } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a', { rebalanceMs: 2_000 }));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a', { rebalanceMs: 2_000 }));
   it.call(joining('b', { sessionMs: 60_000 }));
   for (let n = 0; n < 3; n++) {
     if (n < 2) it.beat({ member: 'a', epoch });
@@ -111,12 +111,12 @@ test('a member that does not release partitions within the rebalance timeout is 
 
 test('a returning static member gets its partitions back without a rebalance', (t) => {
   const { world: it, topic } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a1', { instance: 'a' }));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a1', { instance: 'a' }));
   t.is(it.code(joining('a2', { instance: 'a' })), 'MEMBER_EXISTS');
   t.is(it.beat({ member: 'a1', epoch, instance: 'a' }).epoch, epoch);
   t.is(it.beat({ member: 'a1', epoch: -2, instance: 'a' }).epoch, -2);
   t.is(it.code(beatOf({ member: 'a1', epoch })), 'FENCED_MEMBER');
-  const back = it.call<HeartbeatReply>(joining('a2', { instance: 'a' }));
+  const back = it.call<ReplyOf<'heartbeat'>>(joining('a2', { instance: 'a' }));
   t.deepEqual(back.assignment, owned(topic, 0, 1, 2, 3));
   t.is(back.epoch, epoch, 'no new target was needed');
   t.is(it.code(beatOf({ member: 'a1', epoch })), 'UNKNOWN_MEMBER');
@@ -125,7 +125,7 @@ test('a returning static member gets its partitions back without a rebalance', (
 
 test('a full disk keeps sessions alive and rejects membership changes', (t) => {
   const { world: it } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   it.logOf(GROUP).refuse = { code: 'DISK_FULL', message: 'full', retryable: true, hint: '' };
   t.is(it.code(joining('b')), 'DISK_FULL');
   for (let n = 0; n < 10; n++) {
@@ -135,12 +135,12 @@ test('a full disk keeps sessions alive and rejects membership changes', (t) => {
   t.is(it.code(joining('b')), 'DISK_FULL');
   it.logOf(GROUP).refuse = null;
   it.advance(6_000);
-  t.is(it.call<HeartbeatReply>(joining('b')).epoch, epoch + 1, 'the refused joins have left nothing behind');
+  t.is(it.call<ReplyOf<'heartbeat'>>(joining('b')).epoch, epoch + 1, 'the refused joins have left nothing behind');
 });
 
 test('a failed write releases held requests and does not delay later ones', (t) => {
   const { world: it, topic } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
   it.settle();
   it.logOf(GROUP).refuse = { code: 'DISK_FULL', message: 'full', retryable: true, hint: '' };
@@ -155,12 +155,12 @@ test('a failed write releases held requests and does not delay later ones', (t) 
 
 test('assignments and offsets follow topic creation, growth and deletion', (t) => {
   const it = new GroupWorld({ shards: 2 });
-  const { epoch, assignment } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch, assignment } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   t.deepEqual(assignment, [], 'a member may subscribe to a topic that does not exist yet');
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
   it.settle();
   const topic = it.topic('orders', 1);
-  t.deepEqual((it.asker.reply(held) as HeartbeatReply).assignment, owned(topic, 0));
+  t.deepEqual((it.asker.reply(held) as ReplyOf<'heartbeat'>).assignment, owned(topic, 0));
   it.asker.ask('catalog', { type: 'alter', name: 'orders', partitions: 2, settings: {} });
   const grown = it.beat({ member: 'a', epoch: epoch + 1 });
   t.deepEqual(grown.assignment, owned(topic, 0, 1));
@@ -168,8 +168,8 @@ test('assignments and offsets follow topic creation, growth and deletion', (t) =
   it.call({ call: 'commit', group: GROUP, member: 'a', epoch: grown.epoch, offsets });
   it.asker.ask('catalog', { type: 'remove', name: 'orders' });
   t.deepEqual(it.beat({ member: 'a', epoch: grown.epoch }).assignment, []);
-  t.deepEqual(it.call<CommittedReply>({ call: 'committed', group: GROUP }).parts, []);
-  t.deepEqual(it.restart().call<CommittedReply>({ call: 'committed', group: GROUP }).parts, []);
+  t.deepEqual(it.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts, []);
+  t.deepEqual(it.restart().call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts, []);
 });
 
 test('Object.prototype property names work as group, member and topic names', (t) => {
@@ -178,16 +178,16 @@ test('Object.prototype property names work as group, member and topic names', (t
   it.topic('constructor', 4);
   for (const group of names) {
     for (const member of names) {
-      const reply = it.call<HeartbeatReply>(joining(member, { group, topics: names, instance: member }));
+      const reply = it.call<ReplyOf<'heartbeat'>>(joining(member, { group, topics: names, instance: member }));
       t.is(reply.member, member);
     }
-    t.is(it.call<DescribeGroupReply>({ call: 'describeGroup', group }).members.length, 4);
+    t.is(it.call<ReplyOf<'describeGroup'>>({ call: 'describeGroup', group }).members.length, 4);
   }
 });
 
 test('a crash of the coordinator or its log keeps all state and fails held requests', (t) => {
   const { world: it } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   const name = coordinatorName(GROUP);
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
   const { bytes } = it.groupBudget;
@@ -215,7 +215,7 @@ test('a log written by a newer version fails requests with UNSUPPORTED_VERSION',
 
 test('a clean stop completes pending writes and rejects held and new requests', (t) => {
   const { world: it, topic } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   const held = it.asker.sendCall(beatOf({ member: 'a', epoch, waitMs: 60_000 }));
   it.settle();
   it.logOf(GROUP).hold = true;
@@ -243,7 +243,7 @@ test('offsets do not expire before consumers can reconnect after a long downtime
   // Coordinators start on demand, so none runs during this time.
   after.advance(RETENTION_MS * 2);
   const committed = (): number | undefined =>
-    after.call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset;
+    after.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts[0]?.offset;
   t.is(committed(), 3);
   after.beat(joining('a', { sessionMs: 1_800_000 }));
   after.advance(RETENTION_MS / 4);

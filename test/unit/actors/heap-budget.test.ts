@@ -2,11 +2,11 @@
 import test from 'ava';
 import { CONNECTION_BYTES, FETCH_PARTITION_BYTES, PARTITION_REQUEST_BYTES } from '../../../actors/connection-costs.ts';
 import { id } from '../../../src/model/ids.ts';
-import type { FetchReply, FetchRequest, OffsetsRequest, RefusedReply } from '../../../src/requests/request.ts';
+import type { RefusedReply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { batchOf, ConnectionWorld } from '../../support/actors/connection/world.ts';
 import { until } from '../../support/until.ts';
 
-const fetchOf = (fields: Partial<FetchRequest>): FetchRequest => ({
+const fetchOf = (fields: Partial<RequestOf<'fetch'>>): RequestOf<'fetch'> => ({
   call: 'fetch',
   session: 0,
   add: [],
@@ -33,7 +33,7 @@ test('fetch partitions above the budget are rejected until others are released',
   await inWorld(2 * CONNECTION_BYTES + 2 * FETCH_PARTITION_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.client();
-    const both = await first.ask<FetchReply>(fetchOf({ add: [add(0), add(1)] }));
+    const both = await first.ask<ReplyOf<'fetch'>>(fetchOf({ add: [add(0), add(1)] }));
     t.is(both.call, 'fetch');
     t.is(world.heapBudget.bytes, 2 * CONNECTION_BYTES + 2 * FETCH_PARTITION_BYTES);
     const refused = await second.ask<RefusedReply>(fetchOf({ add: [add(0)] }));
@@ -41,13 +41,13 @@ test('fetch partitions above the budget are rejected until others are released',
     t.regex(refused.fault.message, /no room for 1 more partitions in fetch sessions/);
 
     await first.ask(fetchOf({ session: both.session, drop: [place(1)] }));
-    const one = await second.ask<FetchReply>(fetchOf({ add: [add(0)] }));
+    const one = await second.ask<ReplyOf<'fetch'>>(fetchOf({ add: [add(0)] }));
     t.is(one.call, 'fetch');
     const again = await second.ask<RefusedReply>(fetchOf({ session: one.session, add: [add(1)] }));
     t.like(again, { call: 'refused', fault: { code: 'OVERLOADED' } });
     await first.ask(fetchOf({ session: both.session, close: true }));
     t.is(world.heapBudget.bytes, 2 * CONNECTION_BYTES + FETCH_PARTITION_BYTES);
-    t.is((await second.ask<FetchReply>(fetchOf({ session: one.session, add: [add(1)] }))).call, 'fetch');
+    t.is((await second.ask<ReplyOf<'fetch'>>(fetchOf({ session: one.session, add: [add(1)] }))).call, 'fetch');
 
     second.socket.destroy();
     await until(() => world.heapBudget.bytes === CONNECTION_BYTES);
@@ -60,7 +60,7 @@ test('failed and duplicate fetch partitions use no budget', async (t) => {
   await inWorld(CONNECTION_BYTES + 4 * FETCH_PARTITION_BYTES, async (world) => {
     const client = await world.client();
     const nowhere = { ...add(0), topic: id<never>(99) };
-    const fetched = await client.ask<FetchReply>(fetchOf({ add: [add(0), add(0), nowhere] }));
+    const fetched = await client.ask<ReplyOf<'fetch'>>(fetchOf({ add: [add(0), add(0), nowhere] }));
     t.deepEqual(
       fetched.parts.map((part) => part.fault?.code),
       ['UNKNOWN_TOPIC'],
@@ -73,7 +73,7 @@ test('requests for many partitions reserve budget while in flight', async (t) =>
   await inWorld(2 * CONNECTION_BYTES + 100 * PARTITION_REQUEST_BYTES, async (world) => {
     const first = await world.client();
     const second = await world.client();
-    const about = (topic: number): OffsetsRequest => ({
+    const about = (topic: number): RequestOf<'offsets'> => ({
       call: 'offsets',
       parts: Array.from({ length: 60 }, () => ({ topic: id(topic), partition: id(0), at: 'end' })),
     });

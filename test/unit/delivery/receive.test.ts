@@ -5,7 +5,7 @@ import type { RequestContext } from '../../../actors/requests/request-context.ts
 import { fault, ok } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import type { ReceiveReply } from '../../../src/requests/named-queues.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import { NO_SECURITY } from '../../../src/testing/simulation/no-security.ts';
 
 interface Asked {
@@ -32,7 +32,9 @@ function start(bytesMax = 1_000, waitMs = 1_000) {
   const places = [0, 1].map((partition) => ({ topic: id<never>(1), partition: id<never>(partition) }));
   const request = { call: 'receive', name: 'q', owner: 'o', places, messagesMax: 10, bytesMax, waitMs } as const;
   receive(context as unknown as RequestContext, { ...request, share: true }, (reply) =>
-    responses.push((reply as ReceiveReply).parts.map(({ queue }) => ('partition' in queue ? queue.partition : -1))),
+    responses.push(
+      (reply as ReplyOf<'receive'>).parts.map(({ queue }) => ('partition' in queue ? queue.partition : -1)),
+    ),
   );
   return {
     /** The partitions in each response. */

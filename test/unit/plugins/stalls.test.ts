@@ -4,8 +4,7 @@ import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { Stalls } from '../../../src/plugins/worker/consumer.ts';
 import { Progress } from '../../../src/plugins/worker/progress.ts';
 import { machineMs } from '../../../src/plugins/worker-protocol.ts';
-import { connectors } from '../../../src/protocols/native/calls/connectors.ts';
-import { plugins } from '../../../src/protocols/native/calls/plugins.ts';
+import { calls } from '../../../src/protocols/native/calls.ts';
 
 test('a call that fails after its partition has moved away leaves no stall', (t) => {
   const stalls = new Stalls({ attempt: async () => undefined, keep: () => undefined });
@@ -45,7 +44,9 @@ test('a commit that keeps failing stays a failure although the handlers succeed'
 
 test('the native protocol sends the state stalled', (t) => {
   const stalled = { state: 'stalled', stalledSince: 1 };
-  t.deepEqual(plugins.reply.write({ call: 'plugins', plugins: [stalled] } as never).fields, { plugins: [stalled] });
+  t.deepEqual(calls.plugins.reply.write({ call: 'plugins', plugins: [stalled] } as never).fields, {
+    plugins: [stalled],
+  });
   const reply = { connectors: [{ ...stalled, nodes: [stalled] }] };
-  t.deepEqual(connectors.reply.write({ call: 'connectors', ...reply } as never).fields, reply);
+  t.deepEqual(calls.connectors.reply.write({ call: 'connectors', ...reply } as never).fields, reply);
 });

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { fault } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../../src/requests/fetching.ts';
-import type { FetchReply, FetchRequest } from '../../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { sized } from '../../support/long.ts';
 
 type Effect = FetchEffect<string>;
@@ -15,7 +15,7 @@ const add = (partition: number, offset = 0, bytesMax = 1_000) => ({
   offset: id<never>(offset),
   bytesMax,
 });
-const fetchOf = (fields: Partial<FetchRequest> = {}): FetchRequest => ({
+const fetchOf = (fields: Partial<RequestOf<'fetch'>> = {}): RequestOf<'fetch'> => ({
   call: 'fetch',
   session: 0,
   add: [],
@@ -31,7 +31,7 @@ class World {
   readonly session = new FetchSession<string>(() => null);
   readonly ends = new Map<number, number>();
   readonly watches = new Map<number, { of: FetchPartition; offset: number }>();
-  readonly answers: { token: number; parts: FetchReply['parts'] }[] = [];
+  readonly answers: { token: number; parts: ReplyOf<'fetch'>['parts'] }[] = [];
   readonly holds = new Set<string>();
   readonly pending: Effect[] = [];
   reads = 0;
@@ -108,7 +108,7 @@ class World {
   }
 }
 
-const bytesOf = (parts: FetchReply['parts']): Record<number, number> => {
+const bytesOf = (parts: ReplyOf<'fetch'>['parts']): Record<number, number> => {
   const sums: Record<number, number> = {};
   for (const part of parts) sums[part.partition] = (sums[part.partition] ?? 0) + part.bytes.length;
   return sums;

@@ -11,7 +11,7 @@ import {
   type GroupSettingsChange,
   type GroupTime,
 } from '../../../model/group-settings.ts';
-import type { GroupSettingsReply } from '../../../requests/groups.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
 import { shareConfigNames } from './share-configs.ts';
@@ -30,7 +30,7 @@ const times = new Map<string, GroupTime>(GROUP_TIMES.map((time) => [names[time],
 export const groupConfigNames: readonly string[] = [...times.keys(), ...shareConfigNames];
 
 export function showGroupConfigs(
-  { inForce, own }: Pick<GroupSettingsReply, 'inForce' | 'own'>,
+  { inForce, own }: Pick<ReplyOf<'groupSettings'>, 'inForce' | 'own'>,
   bounds: GroupBounds,
 ): DescribedConfig[] {
   return [...times].map(([name, time]) => {

@@ -2,7 +2,7 @@
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import { isolationOf, type QueueDefinition, SHARE_DEFAULTS, type ShareSettings } from '../../../model/named-queue.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queue.ts';
-import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
+import type { RequestOf } from '../../../requests/request.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';
 
@@ -93,7 +93,7 @@ export function showShareConfigs(definition: QueueDefinition): DescribedConfig[]
 }
 
 /** Converts the share configs among `given`. Returns null if there are none. */
-export function shareChangeOf(group: string, given: readonly ConfigEntry[]): Result<DefineQueueRequest | null> {
+export function shareChangeOf(group: string, given: readonly ConfigEntry[]): Result<RequestOf<'defineQueue'> | null> {
   if (!given.some(({ name }) => CONFIGS.has(name))) return ok(null);
   const [settings, share] = [{}, {}];
   const unset: string[] = [];

@@ -4,7 +4,7 @@ import type { GroupSettingsChange } from '../../../model/group-settings.ts';
 import type { SettingChange } from '../../../model/live-settings.ts';
 import type { MoveThrottle } from '../../../model/metadata/throttles.ts';
 import type { DefaultsChange } from '../../../model/topic-defaults.ts';
-import type { DefineQueueRequest } from '../../../requests/named-queues.ts';
+import type { RequestOf } from '../../../requests/request.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';
@@ -242,7 +242,7 @@ type ValidChange =
       readonly call: 'alterGroup';
       readonly group: string;
       readonly change: GroupSettingsChange;
-      readonly share: DefineQueueRequest | null;
+      readonly share: RequestOf<'defineQueue'> | null;
     };
 
 function codeOf(one: ValidChange, cause: Fault): number {

@@ -2,7 +2,8 @@
  * ConsumerGroupDescribe (KIP-848): describes groups with server-side assignment, including groups of native clients.
  */
 import type { Result } from '../../../model/faults.ts';
-import type { ConsumerReport, InspectedPartitions, InspectGroupReply } from '../../../requests/classic.ts';
+import type { ConsumerReport, InspectedPartitions } from '../../../model/group.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { type Peer, service } from '../service.ts';
@@ -23,11 +24,11 @@ type ResponseEntry = ConsumerGroupDescribeResponse['groups'][number];
 type MemberResponse = ResponseEntry['members'][number];
 
 export const serveConsumerGroupDescribe = service(consumerGroupDescribe, function* (request, peer) {
-  const describe = (group: string, found: Result<InspectGroupReply>) => response(group, found, peer);
+  const describe = (group: string, found: Result<ReplyOf<'inspectGroup'>>) => response(group, found, peer);
   return { groups: yield* inspectGroups(request.groupIds, request.includeAuthorizedOperations, peer, describe) };
 });
 
-function response(groupId: string, found: Result<InspectGroupReply>, peer: Peer): ResponseEntry {
+function response(groupId: string, found: Result<ReplyOf<'inspectGroup'>>, peer: Peer): ResponseEntry {
   if (groupId === '') return refused(groupId, errors.INVALID_GROUP_ID, 'GroupId must not be empty');
   if (!found.ok) return refused(groupId, coordinatorErrorOf(found.fault.code), found.fault.message);
   const { report } = found.value;

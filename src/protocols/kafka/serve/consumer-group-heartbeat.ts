@@ -3,9 +3,10 @@
  * which is equally balanced and stable. The session timeout and heartbeat interval come from the group's settings.
  */
 import { type Fault, fault, type Result } from '../../../model/faults.ts';
+import type { TopicPartitions as GroupPartitions } from '../../../model/group.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { NAME_CHARS_MAX } from '../../../model/limits.ts';
-import type { GroupPartitions, HeartbeatRequest } from '../../../requests/groups.ts';
+import type { RequestOf } from '../../../requests/request.ts';
 import {
   type ConsumerGroupHeartbeatRequest,
   type ConsumerGroupHeartbeatResponse,
@@ -45,7 +46,7 @@ export const serveConsumerGroupHeartbeat = service(consumerGroupHeartbeat, funct
   };
 });
 
-function toHeartbeat(request: RequestEntry, peer: Peer): Result<HeartbeatRequest> {
+function toHeartbeat(request: RequestEntry, peer: Peer): Result<RequestOf<'heartbeat'>> {
   const { groupId: group, memberId: member, memberEpoch: epoch, rackId, subscribedTopicRegex: pattern } = request;
   const topics = request.subscribedTopicNames;
   const error = checkGroup(group) ?? checkTopics(topics) ?? checkJoin(request);
@@ -61,7 +62,7 @@ function toHeartbeat(request: RequestEntry, peer: Peer): Result<HeartbeatRequest
     waitMs: 0,
     ...instanceField(request.instanceId),
   } as const;
-  const value: HeartbeatRequest = {
+  const value: RequestOf<'heartbeat'> = {
     ...heartbeat,
     ...(request.rebalanceTimeoutMs < 0 ? {} : { rebalanceMs: bounded(request.rebalanceTimeoutMs) }),
     ...(rackId === null ? {} : { rack: rackId }),

@@ -5,7 +5,7 @@ import type { NodeId } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
 import { checkName, type Topic } from '../../../model/topic.ts';
-import type { CreateTopicRequest } from '../../../requests/request.ts';
+import type { RequestOf } from '../../../requests/request.ts';
 import { type CreateTopicsRequest, type CreateTopicsResponse, createTopics } from '../calls/create-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { settingsOf } from '../config/configs.ts';
@@ -36,7 +36,7 @@ export const serveCreateTopics = service(createTopics, function* ({ topics: requ
   const duplicates = findDuplicates(requested.map(({ name }) => name));
   const topics = uniqueBy(requested, ({ name }) => name);
   const responses = new Map<string, ResponseEntry>();
-  const requests: CreateTopicRequest[] = [];
+  const requests: RequestOf<'createTopic'>[] = [];
   for (const one of topics) {
     const planned = duplicates.has(one.name)
       ? rejection('INVALID_REQUEST', 'duplicate topic in the request')
@@ -57,7 +57,7 @@ export const serveCreateTopics = service(createTopics, function* ({ topics: requ
   return { topics: topics.flatMap(({ name }) => responses.get(name) ?? []) };
 });
 
-function plan(requested: RequestEntry, { broker }: Peer): CreateTopicRequest | Rejection {
+function plan(requested: RequestEntry, { broker }: Peer): RequestOf<'createTopic'> | Rejection {
   const { name, replicationFactor, assignments, configs } = requested;
   const named = checkName('topic', name);
   if (!named.ok) return fromFault(named.fault);
@@ -68,7 +68,7 @@ function plan(requested: RequestEntry, { broker }: Peer): CreateTopicRequest | R
   const parsed = settingsOf(configs);
   if (!parsed.ok) return fromFault(parsed.fault);
   const { settings, configText } = parsed.value;
-  const request: CreateTopicRequest = {
+  const request: RequestOf<'createTopic'> = {
     call: 'createTopic',
     name,
     settings,

@@ -3,7 +3,7 @@
 import type { Result } from '../../../model/faults.ts';
 import { LINK_CONFIG, linkText } from '../../../model/mirror/link.ts';
 import type { Topic } from '../../../model/topic.ts';
-import type { SettingsReply } from '../../../requests/settings.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import {
   type DescribeConfigsRequest,
@@ -128,7 +128,7 @@ function* describeGroups(
 function describeOther(
   { resourceType, resourceName }: RequestEntry,
   defaults: Result<Defaults> | null,
-  settings: Result<SettingsReply> | null,
+  settings: Result<ReplyOf<'settings'>> | null,
   broker: Broker,
 ): Described {
   if (!OF_NODE.includes(resourceType) || defaults === null || settings === null)

@@ -1,6 +1,7 @@
 /** DescribeGroups: describes classic groups. Any other group is reported as Dead, with an error from version 6. */
 import type { Result } from '../../../model/faults.ts';
-import type { ClassicReport, ClassicState, InspectGroupReply } from '../../../requests/classic.ts';
+import type { ClassicReport, Phase as ClassicState } from '../../../model/group.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { operationsOn } from '../acls.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';
 import { NO_OPERATIONS } from '../codec/call.ts';
@@ -21,7 +22,7 @@ export const CLASSIC_STATES: Readonly<Record<ClassicState, string>> = {
 type ResponseEntry = DescribeGroupsResponse['groups'][number];
 
 export const serveDescribeGroups = service(describeGroups, function* (request, peer, version) {
-  const describe = (group: string, found: Result<InspectGroupReply>) => response(group, found, version);
+  const describe = (group: string, found: Result<ReplyOf<'inspectGroup'>>) => response(group, found, version);
   return { groups: yield* inspectGroups(request.groups, request.includeAuthorizedOperations, peer, describe) };
 });
 
@@ -30,7 +31,7 @@ export function* inspectGroups<Entry extends { readonly errorCode: number }>(
   groups: readonly string[],
   withOperations: boolean,
   { access }: Peer,
-  describe: (group: string, found: Result<InspectGroupReply>) => Entry,
+  describe: (group: string, found: Result<ReplyOf<'inspectGroup'>>) => Entry,
 ): HandlerSteps<Entry[]> {
   const inspected = yield* askEach(groups, (group) => ({ call: 'inspectGroup', group }));
   return inspected.map(([group, found]) => {
@@ -40,7 +41,7 @@ export function* inspectGroups<Entry extends { readonly errorCode: number }>(
   });
 }
 
-function response(group: string, found: Result<InspectGroupReply>, version: number): ResponseEntry {
+function response(group: string, found: Result<ReplyOf<'inspectGroup'>>, version: number): ResponseEntry {
   if (found.ok && found.value.report.kind === 'classic') return described(group, found.value.report);
   if (found.ok || found.fault.code === 'UNKNOWN_GROUP') {
     const cause = found.ok ? `${group} is not a classic group` : found.fault.message;

@@ -1,6 +1,6 @@
 /** DescribeLogDirs: reports the data folder and the size of each partition. */
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
-import type { DescribeTopicReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { type DescribeLogDirsRequest, describeLogDirs } from '../calls/describe-log-dirs.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { ask, askEach, type HandlerSteps } from '../handler-steps.ts';
@@ -34,10 +34,12 @@ function refuse(cause: Fault, version: number): Disconnect | { errorCode: ErrorC
 }
 
 /** Unknown topics are omitted, as in Kafka. */
-function* describeAll(wanted: DescribeLogDirsRequest['topics']): HandlerSteps<Result<readonly DescribeTopicReply[]>> {
+function* describeAll(
+  wanted: DescribeLogDirsRequest['topics'],
+): HandlerSteps<Result<readonly ReplyOf<'describeTopic'>[]>> {
   const names = wanted === null ? yield* everyName() : ok(wanted.map(({ topic }) => topic));
   if (!names.ok) return names;
-  const topics: DescribeTopicReply[] = [];
+  const topics: ReplyOf<'describeTopic'>[] = [];
   for (const [, described] of yield* askEach(names.value, (name) => ({ call: 'describeTopic', name }))) {
     if (described.ok) topics.push(described.value);
     else if (described.fault.code !== 'UNKNOWN_TOPIC') return described;

@@ -1,7 +1,7 @@
 /** DescribeQuorum: reports the metadata log as Kafka's `__cluster_metadata` partition. */
 
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import type { QuorumReport } from '../../../requests/cluster.ts';
+import type { QuorumReport } from '../../../requests/calls/cluster.ts';
 import { LEADER_EPOCH } from '../broker-constants.ts';
 import { type DescribeQuorumRequest, type DescribeQuorumResponse, describeQuorum } from '../calls/describe-quorum.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';

@@ -2,7 +2,7 @@
 
 import { groupBy } from '../../../model/collections.ts';
 import type { TopicId } from '../../../model/ids.ts';
-import type { InspectTransactionReply } from '../../../requests/transactions.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { type DescribeTransactionsResponse, describeTransactions } from '../calls/describe-transactions.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { ask, askEach } from '../handler-steps.ts';
@@ -30,7 +30,7 @@ export const serveDescribeTransactions = service(describeTransactions, function*
   return { transactionStates };
 });
 
-function stateOf(report: InspectTransactionReply, names: ReadonlyMap<TopicId, string>): State {
+function stateOf(report: ReplyOf<'inspectTransaction'>, names: ReadonlyMap<TopicId, string>): State {
   const topics = [...groupBy(report.places, ({ topic }) => names.get(topic))].flatMap(([topic, places]) =>
     topic === undefined ? [] : { topic, partitions: places.map(({ partition }) => partition) },
   );

@@ -5,7 +5,7 @@ import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
 import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
-import type { FetchReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';
 import { MIRROR_CLIENT_ID } from '../calls/mirror-source.ts';
@@ -16,7 +16,7 @@ import { type Peer, service } from '../service.ts';
 import { routeFetch } from '../topology.ts';
 
 type ResponseEntry = FetchResponse['responses'][number]['partitions'][number];
-type Part = FetchReply['parts'][number];
+type Part = ReplyOf<'fetch'>['parts'][number];
 type Aborted = { readonly producerId: number; readonly firstOffset: number };
 type PartitionResponse = ResponseEntry & {
   readonly records: Uint8Array[];
@@ -67,7 +67,7 @@ export const serveFetch = service(fetch, function* (request, peer, version) {
 });
 
 /** A throttled client gets an empty response and no new session (KIP-219), so it repeats the same request. */
-function throttled(reply: FetchReply, session: KafkaFetchSession, whole: boolean): FetchResponse {
+function throttled(reply: ReplyOf<'fetch'>, session: KafkaFetchSession, whole: boolean): FetchResponse {
   session.applyReply(reply);
   const sessionId = whole ? 0 : session.session;
   return { throttleTimeMs: reply.throttleMs ?? 0, errorCode: errors.NONE, sessionId, responses: [] };

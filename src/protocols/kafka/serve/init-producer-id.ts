@@ -2,7 +2,7 @@
  * InitProducerId. An idempotent producer always gets a new id; it bumps its own epoch after an error (KIP-360). A
  * transactional producer gets the next epoch of its transactional id, which fences the previous instance.
  */
-import type { OpenProducerRequest } from '../../../requests/transactions.ts';
+import type { RequestOf } from '../../../requests/request.ts';
 import { initProducerId } from '../calls/init-producer-id.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
@@ -23,7 +23,7 @@ export const serveInitProducerId = service(initProducerId, function* (request, _
   return { errorCode: errors.NONE, producerId: result.value.producerId, producerEpoch: result.value.epoch };
 });
 
-function* open(request: OpenProducerRequest, version: number) {
+function* open(request: RequestOf<'openProducer'>, version: number) {
   const opened = yield* ask<'openProducer'>(request);
   if (!opened.ok) return refuse(transactionError(opened.fault, version >= FENCED_SINCE));
   return { errorCode: errors.NONE, producerId: opened.value.producer, producerEpoch: opened.value.epoch };

@@ -4,7 +4,7 @@
  */
 import type { Fault, Result } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
-import type { OffsetsReply, OffsetsRequest } from '../../../requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { checkLeaderEpoch, namedEpoch } from '../broker-constants.ts';
 import { type ListOffsetsRequest, type ListOffsetsResponse, listOffsets } from '../calls/list-offsets.ts';
 import { type ErrorCode, errors } from '../faults.ts';
@@ -62,7 +62,7 @@ export const serveListOffsets = service(listOffsets, function* (request, peer, v
   return { topics: [...responses].map(([name, partitions]) => ({ name, partitions })) };
 });
 
-type Part = OffsetsRequest['parts'][number];
+type Part = RequestOf<'offsets'>['parts'][number];
 
 interface LookUp {
   readonly requested: RequestEntry;
@@ -98,7 +98,7 @@ function plan(
 function responseOf(
   name: string,
   { requested, epoch }: LookUp,
-  part: OffsetsReply['parts'][number] | { readonly fault: Fault },
+  part: ReplyOf<'offsets'>['parts'][number] | { readonly fault: Fault },
   version: number,
   { topics }: Peer,
 ): ResponseEntry {

@@ -1,5 +1,5 @@
 /** ListTransactions: lists transactional ids, filtered by state, producer id, duration and id pattern. */
-import type { TransactionState, TransactionSummary } from '../../../requests/transactions.ts';
+import type { TransactionState, TransactionSummary } from '../../../requests/calls/transactions.ts';
 import { listTransactions } from '../calls/list-transactions.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';

@@ -7,7 +7,7 @@ import { groupBy } from '../../../model/collections.ts';
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { OFFSETS_TOPIC } from '../../../model/offsets-topic.ts';
-import type { CommittedReply, CommittedRequest } from '../../../requests/groups.ts';
+import type { ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '../calls/offset-fetch.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { type ErrorCode, errors, movedErrorOf } from '../faults.ts';
@@ -26,7 +26,7 @@ type Topic = NonNullable<Group['topics']>[number];
 type GroupResponse = NonNullable<OffsetFetchResponse['groups']>[number];
 type TopicResponse = GroupResponse['topics'][number];
 type PartitionResponse = TopicResponse['partitions'][number];
-type Committed = CommittedReply['parts'][number];
+type Committed = ReplyOf<'committed'>['parts'][number];
 
 export const serveOffsetFetch = service(offsetFetch, function* (request, peer, version) {
   const groups = version >= SEVERAL_SINCE ? request.groups : [single(request)];
@@ -89,7 +89,7 @@ function refused(groupId: string, cause: Fault): GroupResponse {
   return { groupId, topics: [], errorCode: movedErrorOf(cause.code) };
 }
 
-function requestOf(group: Group, located: ReadonlyMap<Topic, Result<TopicId>>): CommittedRequest {
+function requestOf(group: Group, located: ReadonlyMap<Topic, Result<TopicId>>): RequestOf<'committed'> {
   const { groupId, memberId, memberEpoch, topics } = group;
   const member = memberId === null && memberEpoch < 0 ? {} : { member: memberId ?? '', epoch: memberEpoch };
   if (topics === null) return { call: 'committed', group: groupId, ...member };

@@ -3,7 +3,7 @@
  * epochs exist only for in-memory topics, whose records were lost in a restart; they end at the log start offset.
  */
 import type { PartitionIndex } from '../../../model/ids.ts';
-import type { OffsetsRequest } from '../../../requests/request.ts';
+import type { RequestOf } from '../../../requests/request.ts';
 import { checkLeaderEpoch, namedEpoch } from '../broker-constants.ts';
 import {
   type OffsetForLeaderEpochRequest,
@@ -17,7 +17,7 @@ import type { TopicWithEpoch } from '../topic-names.ts';
 
 type RequestEntry = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
 type ResponseEntry = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
-type Part = OffsetsRequest['parts'][number];
+type Part = RequestOf<'offsets'>['parts'][number];
 
 export const serveOffsetForLeaderEpoch = service(offsetForLeaderEpoch, function* (request, { topics }) {
   const named = request.topics.map(({ topic }) => ({ name: topic, id: '' }));

@@ -3,7 +3,7 @@
  * misconfigured client fails at once instead of reconnecting until it times out.
  */
 import { failed, type Result } from '../../../model/faults.ts';
-import type { AuthenticateReply } from '../../../requests/access.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { errorFields, NO_ERROR } from '../acls.ts';
 import { saslAuthenticate } from '../calls/sasl-authenticate.ts';
 import { saslHandshake } from '../calls/sasl-handshake.ts';
@@ -51,7 +51,7 @@ export function* serveBareSasl(frame: Uint8Array, peer: Peer): HandlerSteps<Uint
   return response;
 }
 
-function* exchange(bytes: Uint8Array, peer: Peer): HandlerSteps<Result<AuthenticateReply>> {
+function* exchange(bytes: Uint8Array, peer: Peer): HandlerSteps<Result<ReplyOf<'authenticate'>>> {
   if (peer.sasl === null) return failed('AUTHENTICATION_FAILED', 'SaslHandshake must precede SaslAuthenticate');
   const message = new TextDecoder().decode(new Uint8Array(bytes));
   const result = yield* ask<'authenticate'>({ call: 'authenticate', mechanism: peer.sasl.mechanism, message });

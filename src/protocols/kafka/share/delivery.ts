@@ -10,8 +10,8 @@ import { FETCH_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../
 import { QUEUE_BATCH_MAX } from '../../../model/named-queue.ts';
 import type { PartitionQueueRef, Settlement } from '../../../model/queue.ts';
 import { CLOSE_SESSION, OPEN_SESSION, type SessionStep } from '../../../model/share-group.ts';
-import type { ReceivedPart } from '../../../requests/named-queues.ts';
-import type { SettleRequest } from '../../../requests/queues.ts';
+import type { ReceivedPart } from '../../../requests/calls/named-queues.ts';
+import type { RequestOf as InternalRequestOf } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { shareAcknowledge } from '../calls/share-acknowledge.ts';
 import { shareFetch } from '../calls/share-fetch.ts';
@@ -150,7 +150,7 @@ function* acknowledge(
   peer: Peer,
   results: Results,
 ): HandlerSteps<void> {
-  const pending: { result: PartitionResult; settle: SettleRequest }[] = [];
+  const pending: { result: PartitionResult; settle: InternalRequestOf<'settle'> }[] = [];
   for (const { topicId, partitions } of request.topics)
     for (const { partitionIndex, acknowledgementBatches } of partitions) {
       const result = results.of(topicId, partitionIndex);

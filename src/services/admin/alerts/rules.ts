@@ -5,7 +5,7 @@ import { groupBy } from '../../../model/collections.ts';
 import { type Holder, holderText } from '../../../model/holders.ts';
 import type { ManualSection } from '../../../model/manual.ts';
 import type { MetricName } from '../../../model/metrics.ts';
-import type { NodeReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { diskUsed, gaugesOf, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
 import { APP_SERIES, appGauge, type Snapshot } from '../monitoring/sampler.ts';
 
@@ -38,7 +38,7 @@ const SERVER_ERRORS = [
 const ofCluster = (value: number | null): Measurement => ({ values: new Map([['cluster', value]]), complete: true });
 
 const perNode =
-  (measure: (status: NodeReply) => number) =>
+  (measure: (status: ReplyOf<'node'>) => number) =>
   ({ nodes }: Snapshot): Measurement => ({
     values: new Map([...nodes].map(([node, reading]) => [`node-${node}`, reading && measure(reading.status)])),
     complete: true,

@@ -3,7 +3,7 @@ import type { Client } from '../../../client/client.ts';
 import { appNameOf } from '../../../model/app.ts';
 import { type Dependent, droppedFor, foldDependents, sumOfImpacts } from '../../../model/dependents.ts';
 import type { Impact } from '../../../model/impact.ts';
-import { PREVIEWED_TOPICS_MAX } from '../../../requests/dependents.ts';
+import { PREVIEWED_TOPICS_MAX } from '../../../requests/calls/dependents.ts';
 import { chunks } from '../../rabbitmq/management.ts';
 import { type Broker, mapConcurrently } from '../broker.ts';
 

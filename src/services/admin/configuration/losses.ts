@@ -6,7 +6,7 @@ import type { Impact } from '../../../model/impact.ts';
 import { beyondCount } from '../../../model/queue-losses.ts';
 import { beyondBytes, type Limit, lowered, olderThan } from '../../../model/topic-losses.ts';
 import { showTime } from '../../../model/units.ts';
-import type { PreviewRequest } from '../../../requests/dependents.ts';
+import type { PreviewRequest } from '../../../requests/calls/dependents.ts';
 import { nullIfRefused } from '../broker.ts';
 import type { Cluster, Loss } from './plan.ts';
 

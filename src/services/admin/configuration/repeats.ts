@@ -17,7 +17,7 @@ import {
 } from '../../../model/repeat.ts';
 import { isCompacted, type Topic } from '../../../model/topic.ts';
 import { TIME_UNITS } from '../../../model/units.ts';
-import type { RepeatReport } from '../../../requests/repeats.ts';
+import type { RepeatReport } from '../../../requests/calls/scheduling.ts';
 import { compileCron } from '../../cron.ts';
 import { contentJson, outgoingMessage } from '../messages/json.ts';
 import type { Entry } from './entry.ts';

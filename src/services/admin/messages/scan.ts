@@ -7,7 +7,7 @@ import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
 import type { Topic } from '../../../model/topic.ts';
 import { schemaIdOf } from '../../../model/values/layout.ts';
-import type { FetchReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import type { Layouts } from '../../../schemas/layouts.ts';
 import type { Session } from '../session.ts';
 
@@ -56,7 +56,7 @@ export async function fetchOnce(
   from: readonly Omit<Range, 'high'>[],
   bytesMax: number,
   waitMs: number,
-): Promise<FetchReply['parts']> {
+): Promise<ReplyOf<'fetch'>['parts']> {
   const add = from.map(({ partition, low }) => ({
     topic: topic.id,
     partition: id<PartitionIndex>(partition),

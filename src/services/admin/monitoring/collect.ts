@@ -2,15 +2,15 @@
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { BACKUP_DOCUMENTS, RESTORED, SUCCEEDED } from '../../../model/backup.ts';
 import { type MetricName, queueSamples, type Sample } from '../../../model/metrics.ts';
-import type { ClusterStatus } from '../../../requests/cluster.ts';
+import type { ClusterStatus } from '../../../requests/calls/cluster.ts';
 import type { TopicLag } from '../../../requests/group-lag.ts';
 import type { GroupReading } from '../../../requests/monitoring.ts';
-import type { NodeReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { type Broker, mapConcurrently, nullIfRefused, type ShardRef } from '../broker.ts';
 import { deadLetterSources, unresolvedIn } from './dead-letters.ts';
 
 export interface NodeReading {
-  readonly status: NodeReply;
+  readonly status: ReplyOf<'node'>;
   readonly samples: readonly Sample[];
 }
 
@@ -34,10 +34,15 @@ export function gaugesOf(samples: readonly Sample[], metric: MetricName): Map<st
   return new Map(samples.flatMap(([name, labels, value]) => (name === metric ? [[labels.join('/'), value]] : [])));
 }
 
-export const diskUsed = ({ storage }: NodeReply): number => 1 - storage.freeBytes / Math.max(1, storage.totalBytes);
+export const diskUsed = ({ storage }: ReplyOf<'node'>): number =>
+  1 - storage.freeBytes / Math.max(1, storage.totalBytes);
 
 /** @param isBrief leaves out the series of topics and queues. */
-export async function readSamples(broker: Broker, { node, shards }: NodeReply, isBrief = false): Promise<Sample[]> {
+export async function readSamples(
+  broker: Broker,
+  { node, shards }: ReplyOf<'node'>,
+  isBrief = false,
+): Promise<Sample[]> {
   const parts = await Promise.all(
     shards.map(({ shard }) => broker.monitor({ kind: 'samples', isBrief }, { node, shard })),
   );
@@ -63,7 +68,7 @@ export const totalLag = (topics: readonly TopicLag[]): Omit<TopicLag, 'topic'> =
 });
 
 /** Listing groups starts their coordinators, which an unused node does not need. */
-export const readGroups = async (broker: Broker, status: NodeReply): Promise<readonly GroupReading[]> =>
+export const readGroups = async (broker: Broker, status: ReplyOf<'node'>): Promise<readonly GroupReading[]> =>
   status.topics === 0 ? [] : await broker.monitor({ kind: 'groupReadings' });
 
 /** Native queues and share groups span nodes, and their backlog takes a request to each partition. */

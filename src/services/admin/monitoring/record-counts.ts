@@ -4,7 +4,7 @@ import { batchesIn, readBaseOffset, readNextOffset, readRecordCount } from '../.
 import { committedIn } from '../../../model/committed-batches.ts';
 import type { Offset, TopicId } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
-import type { PartitionReport } from '../../../requests/request.ts';
+import type { PartitionReport } from '../../../requests/calls/topics.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
 

@@ -2,7 +2,7 @@
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import type { Sample } from '../../../model/metrics.ts';
 import type { NodeResources } from '../../../requests/monitoring.ts';
-import type { NodeReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { missing } from '../../rabbitmq/errors.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
 import { membersOf, readSamples, total, totalsBy } from '../monitoring/collect.ts';
@@ -13,7 +13,7 @@ import { nodeName, RABBITMQ_VERSION } from './views.ts';
 export interface NodeState {
   readonly node: number;
   /** Null for a node that does not answer. */
-  readonly status: (NodeReply & Partial<NodeResources>) | null;
+  readonly status: (ReplyOf<'node'> & Partial<NodeResources>) | null;
   readonly samples: readonly Sample[];
   readonly drained: boolean;
 }
@@ -27,7 +27,7 @@ export async function readNodes(broker: Broker, name?: string): Promise<NodeStat
       const query = { kind: 'call', request: { call: 'node' }, withResources: true } as const;
       const status = reachable ? await broker.monitor(query, { node }).catch(nullIfRefused) : null;
       const samples =
-        status && (await readSamples(broker, { ...(status as NodeReply), node }, true).catch(nullIfRefused));
+        status && (await readSamples(broker, { ...(status as ReplyOf<'node'>), node }, true).catch(nullIfRefused));
       const drained = cluster.nodes.some((one) => one.node === node && one.state === 'draining');
       return { node, status: status as NodeState['status'], samples: samples ?? [], drained };
     }),

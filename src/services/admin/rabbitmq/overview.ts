@@ -3,7 +3,7 @@ import { CLUSTER } from '../../../model/access.ts';
 import type { ReportRows } from '../../../model/amqp/management.ts';
 import { openListeners } from '../../../model/listeners.ts';
 import { RateSampler } from '../../../model/rate-sampler.ts';
-import type { NodeReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { badRequest } from '../../rabbitmq/errors.ts';
 import { CLUSTER_NAME_KEY } from '../../rabbitmq/import.ts';
 import type { Management } from '../../rabbitmq/management.ts';
@@ -50,7 +50,7 @@ export const storedClusterName = async (management: Management): Promise<string 
 const clusterName = async ({ broker, management }: Call): Promise<string> =>
   (await storedClusterName(management)) ?? (await broker.call({ call: 'node' })).cluster;
 
-export const listenersOf = ({ node, listeners = [] }: NodeReply) =>
+export const listenersOf = ({ node, listeners = [] }: ReplyOf<'node'>) =>
   openListeners(listeners).map(({ name, host, port }) => ({
     node: nodeName(node),
     protocol: PROTOCOLS[name] ?? name,

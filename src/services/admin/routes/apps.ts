@@ -8,7 +8,7 @@ import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopi
 import type { AppUsage } from '../../../model/app-storage.ts';
 import { NO_IMPACT } from '../../../model/impact.ts';
 import { someOf } from '../../../model/text.ts';
-import type { AccessReply, AccessRequest } from '../../../requests/access.ts';
+import type { AccessReply, AccessRequest } from '../../../requests/calls/access.ts';
 import { vhostTopicOf } from '../../../settings/amqp.ts';
 import { type Api, flag, natural, oneOf } from '../api.ts';
 import { affectedByDeletion, affectedByGrant } from '../apps/affected.ts';

@@ -1,6 +1,6 @@
 /** The audit logs of all nodes, as one list. */
 import { Type } from '@sinclair/typebox';
-import type { AuditEntry } from '../../../requests/access.ts';
+import type { AuditEntry } from '../../../requests/calls/access.ts';
 import type { Api } from '../api.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import { gatherReports, type MissingNode } from '../monitoring/reports.ts';

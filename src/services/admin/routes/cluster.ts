@@ -4,7 +4,7 @@ import { Type } from '@sinclair/typebox';
 import { removeNode } from '../../../client/operations/cluster.ts';
 import { id, type NodeId } from '../../../model/ids.ts';
 import { NO_THROTTLE } from '../../../model/metadata/throttles.ts';
-import type { ClusterChange } from '../../../requests/cluster.ts';
+import type { ClusterChange } from '../../../requests/calls/cluster.ts';
 import type { Api } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { invalid, notFound } from '../errors.ts';

@@ -10,7 +10,7 @@ import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../../model/mirror/link.ts';
 import { fieldsOfSort } from '../../../model/sort.ts';
 import { checkName, checkTopicSettings, TOPIC_SETTINGS, type TopicSettings } from '../../../model/topic.ts';
-import type { DescribeTopicReply } from '../../../requests/request.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { type Api, flag } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
@@ -43,10 +43,11 @@ const LIST = {
 
 export type TopicSummary = Awaited<ReturnType<typeof summarize>>;
 
-const reportsOf = ({ partitions }: DescribeTopicReply) => partitions.flatMap((part) => ('fault' in part ? [] : [part]));
+const reportsOf = ({ partitions }: ReplyOf<'describeTopic'>) =>
+  partitions.flatMap((part) => ('fault' in part ? [] : [part]));
 
 /** Totals are null while a partition is unavailable. */
-function figuresOf(reply: DescribeTopicReply) {
+function figuresOf(reply: ReplyOf<'describeTopic'>) {
   const { partitions, placement = [] } = reply;
   const reports = reportsOf(reply);
   const isComplete = reports.length === partitions.length;
@@ -61,7 +62,7 @@ function figuresOf(reply: DescribeTopicReply) {
   } satisfies Record<(typeof FIGURES)[number], unknown>;
 }
 
-async function summarize(reply: DescribeTopicReply, counts: RecordCounts, deadline: number) {
+async function summarize(reply: ReplyOf<'describeTopic'>, counts: RecordCounts, deadline: number) {
   const { topic } = reply;
   const figures = figuresOf(reply);
   const counted = figures.messages === null ? null : await counts.of(topic.id, reportsOf(reply), deadline);

@@ -21,7 +21,7 @@ import {
   type TracedMessage,
   type Whereabouts,
 } from '../../../model/trace.ts';
-import type { DescribeGroupReply } from '../../../requests/groups.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import { cached } from '../lazy.ts';
@@ -213,7 +213,7 @@ export class Tracer {
 
   async #stateOfRetry(copy: Message, { kind, name }: Recipient): Promise<RecipientTrace> {
     const unread = { kind, name, state: 'waiting' } as const;
-    if (kind === 'group') return inGroup((await this.#group(name)) as DescribeGroupReply, copy) ?? unread;
+    if (kind === 'group') return inGroup((await this.#group(name)) as ReplyOf<'describeGroup'>, copy) ?? unread;
     const { traces, complete } = await this.#queues(copy);
     const found = traces.find((trace) => trace.kind === kind && trace.name === name);
     const { deadLetterTopic: _, ...trace }: QueueTrace =
@@ -239,7 +239,7 @@ export class Tracer {
 }
 
 /** Undefined if the group does not read the message's partition. */
-function inGroup({ group: name, partitions }: DescribeGroupReply, message: Message): RecipientTrace | undefined {
+function inGroup({ group: name, partitions }: ReplyOf<'describeGroup'>, message: Message): RecipientTrace | undefined {
   const { topic, partition, offset } = message;
   const part = partitions.find((one) => one.topicName === topic && one.partition === partition);
   if (part === undefined) return undefined;

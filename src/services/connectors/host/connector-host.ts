@@ -23,7 +23,7 @@ import type { HostServices } from '../../../plugins/host/instance.ts';
 import type { PluginList } from '../../../plugins/host/plugin-list.ts';
 import { SharedProcesses } from '../../../plugins/host/shared-processes.ts';
 import { loadInstance } from '../../../plugins/host/supervisor.ts';
-import type { ConnectorsReply } from '../../../requests/connectors.ts';
+import type { ReplyOf } from '../../../requests/request.ts';
 import { ConfigError } from '../../../settings/config.ts';
 import type { Settings } from '../../../settings/settings.ts';
 import { checkRule, warningsOf } from '../definition.ts';
@@ -38,7 +38,7 @@ const TESTS_MAX = 4;
 /** The partitions that one request unblocks. */
 const SET_ASIDE_MAX = 32;
 
-type Reply = Omit<ConnectorsReply, 'call'>;
+type Reply = Omit<ReplyOf<'connectors'>, 'call'>;
 
 const invalid = (message: string): CallboardError => new CallboardError('INVALID_CONNECTOR', message);
 

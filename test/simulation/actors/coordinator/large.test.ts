@@ -5,7 +5,7 @@ import { coordinatorOf } from '../../../../src/core/group/hash.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../../src/model/limits.ts';
 import type { Topic } from '../../../../src/model/topic.ts';
-import type { HeartbeatReply } from '../../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { type Answer, coordinator, StorageNode } from '../../../support/actors/state-storage-world.ts';
 
 const GROUP = 'billing';
@@ -46,7 +46,7 @@ test('a commit larger than a batch succeeds without disturbing another group', (
   const node = new Committing();
   const beat = { call: 'heartbeat', group: OTHER, member: 'm' } as const;
   const joining = { ...beat, epoch: 0, waitMs: 0, topics: ['orders'], sessionMs: 60_000 };
-  const { epoch } = node.call<HeartbeatReply>(joining);
+  const { epoch } = node.call<ReplyOf<'heartbeat'>>(joining);
   const held = node.send(coordinator(OTHER), asking({ ...beat, epoch, waitMs: 10_000 }));
   node.world.clock.advance(5);
   t.is(node.commit(GROUP, 0, PARTITIONS, METADATA), 'answered');

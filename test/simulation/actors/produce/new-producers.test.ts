@@ -4,7 +4,7 @@ import test from 'ava';
 import { stampProducer } from '../../../../src/model/batch.ts';
 import { fault } from '../../../../src/model/faults.ts';
 import { id } from '../../../../src/model/ids.ts';
-import type { ProduceReply, ProduceRequest } from '../../../../src/requests/request.ts';
+import type { ProduceReply, ProduceRequest } from '../../../../src/requests/calls/produce.ts';
 import { batchOf, ConnectionWorld } from '../../../support/actors/connection/world.ts';
 import { batch, StorageWorld } from '../../../support/storage-world.ts';
 

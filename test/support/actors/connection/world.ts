@@ -30,7 +30,8 @@ import { ShardMetadata } from '../../../../src/model/metadata/shared-metadata.ts
 import { TOPIC_DEFAULTS, type Topic } from '../../../../src/model/topic.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../../src/protocols/native/frame.ts';
-import type { ProduceRequest, Reply, Request } from '../../../../src/requests/request.ts';
+import type { ProduceRequest } from '../../../../src/requests/calls/produce.ts';
+import type { Reply, Request } from '../../../../src/requests/request.ts';
 import { NO_SECURITY } from '../../../../src/testing/simulation/no-security.ts';
 import { FakeLog } from '../fake-partition.ts';
 

@@ -1,20 +1,21 @@
 /** Extends StateWorld with helpers for group coordinator requests. */
 import type { CoordinatorResponse, GroupRequest } from '../../../../actors/coordinator/contract.ts';
+import type { TopicPartitions as GroupPartitions } from '../../../../src/model/group.ts';
 import type { Topic } from '../../../../src/model/topic.ts';
-import type { GroupPartitions, HeartbeatReply, HeartbeatRequest } from '../../../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { smallBatch } from '../../batches.ts';
 import { StateWorld, type StateWorldOptions } from '../state-world.ts';
 
 export const GROUP = 'billing';
-export type Beat = Partial<HeartbeatRequest> & { readonly member: string; readonly epoch: number };
+export type Beat = Partial<RequestOf<'heartbeat'>> & { readonly member: string; readonly epoch: number };
 
-export const beatOf = ({ group = GROUP, waitMs = 0, ...rest }: Beat): HeartbeatRequest => ({
+export const beatOf = ({ group = GROUP, waitMs = 0, ...rest }: Beat): RequestOf<'heartbeat'> => ({
   call: 'heartbeat',
   group,
   waitMs,
   ...rest,
 });
-export const joining = (member: string, rest: Partial<HeartbeatRequest> = {}): HeartbeatRequest =>
+export const joining = (member: string, rest: Partial<RequestOf<'heartbeat'>> = {}): RequestOf<'heartbeat'> =>
   beatOf({ member, epoch: 0, topics: ['orders'], sessionMs: 6_000, ...rest });
 
 export function codeOf(response: CoordinatorResponse | undefined): string | undefined {
@@ -32,7 +33,7 @@ export class GroupWorld extends StateWorld {
   code(ask: GroupRequest & { readonly group: string }): string | undefined {
     return codeOf(this.asker.call(ask));
   }
-  beat(beat: Beat): HeartbeatReply {
+  beat(beat: Beat): ReplyOf<'heartbeat'> {
     return this.call(beatOf(beat));
   }
   topic(name: string, partitions: number): Topic {

@@ -1,13 +1,7 @@
 /** Simulates classic and KIP-848 clients in one group, and checks that no partition ever has two consumers. */
 import type { GroupRequest } from '../../../../actors/coordinator/contract.ts';
-import type {
-  InspectGroupReply,
-  JoinGroupReply,
-  NamedPartitions,
-  SyncGroupReply,
-  SyncGroupRequest,
-} from '../../../../src/requests/classic.ts';
-import type { HeartbeatReply } from '../../../../src/requests/request.ts';
+import type { NamedPartitions } from '../../../../src/model/group.ts';
+import type { ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { beatOf, codeOf, GROUP, GroupWorld, replyOf } from './group-world.ts';
 
 export const TOPIC = 'orders';
@@ -55,8 +49,8 @@ export class MixedWorld {
     return codeOf(response) ?? replyOf<R>(response);
   }
 
-  report(): InspectGroupReply['report'] | string {
-    const found = this.call<InspectGroupReply>({ call: 'inspectGroup', group: GROUP });
+  report(): ReplyOf<'inspectGroup'>['report'] | string {
+    const found = this.call<ReplyOf<'inspectGroup'>>({ call: 'inspectGroup', group: GROUP });
     return typeof found === 'string' ? found : found.report;
   }
 }
@@ -76,7 +70,7 @@ export class NewConsumer implements Consumer {
     const owned = this.#epoch === 0 ? [] : [{ topic: world.topic, partitions: [...this.reads] as never }];
     const wishes = this.#epoch === 0 ? { topics: [TOPIC], sessionMs: 6_000, rebalanceMs: 9_000 } : {};
     const beat = beatOf({ member: this.#name, epoch: this.#epoch, owned, ...wishes, ...this.#instance });
-    const heard = world.call<HeartbeatReply>(beat);
+    const heard = world.call<ReplyOf<'heartbeat'>>(beat);
     if (typeof heard === 'string') {
       this.#epoch = 0;
       this.reads.clear();
@@ -165,11 +159,11 @@ export class ClassicConsumer implements Consumer {
     const refused = codeOf(response);
     const reply = world.world.asker.reply(request);
     if (refused !== undefined) this.#refused(world, refused);
-    else if (call === 'join') this.#joined(world, reply as JoinGroupReply);
-    else this.#synced(world, reply as SyncGroupReply);
+    else if (call === 'join') this.#joined(world, reply as ReplyOf<'joinGroup'>);
+    else this.#synced(world, reply as ReplyOf<'syncGroup'>);
   }
 
-  #joined(world: MixedWorld, { member, generation, leader, members, fault }: JoinGroupReply): void {
+  #joined(world: MixedWorld, { member, generation, leader, members, fault }: ReplyOf<'joinGroup'>): void {
     this.#id = member;
     if (fault !== undefined) return;
     this.#generation = generation;
@@ -177,7 +171,7 @@ export class ClassicConsumer implements Consumer {
     this.#ask(world, 'sync', { call: 'syncGroup', ...this.#here(), assignments });
   }
 
-  #synced(world: MixedWorld, { assignment, places }: SyncGroupReply): void {
+  #synced(world: MixedWorld, { assignment, places }: ReplyOf<'syncGroup'>): void {
     const given = places === undefined ? [...assignment] : places.flatMap(({ partitions }) => partitions);
     const revoked = [...this.reads].filter((partition) => !given.includes(partition));
     this.reads.clear();
@@ -200,7 +194,7 @@ export class ClassicConsumer implements Consumer {
  * The leader's assignment, encoded as one byte per partition. A partition that another member still owns is withheld
  * until the next rebalance.
  */
-function dealtOut(members: JoinGroupReply['members']): SyncGroupRequest['assignments'] {
+function dealtOut(members: ReplyOf<'joinGroup'>['members']): RequestOf<'syncGroup'>['assignments'] {
   const readers = new Map<number, string>();
   for (const { member, metadata } of members) for (const partition of metadata) readers.set(partition, member);
   return members.map(({ member }, index) => {

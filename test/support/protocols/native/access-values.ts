@@ -11,7 +11,7 @@ import {
 import { DELEGATION_TYPES } from '../../../../src/model/delegations.ts';
 import { LIVENESS } from '../../../../src/model/live-settings.ts';
 import { SESSION_SORTS, SESSION_STATES } from '../../../../src/model/mqtt/reports.ts';
-import { AMQP_ACTIONS } from '../../../../src/requests/amqp.ts';
+import { AMQP_ACTIONS } from '../../../../src/requests/calls/amqp.ts';
 
 type Model<T> = { [K in keyof T]: fc.Arbitrary<T[K]> };
 const record = <T>(model: Model<T>) => fc.record(model).map((value) => ({ ...value }) as T);

@@ -1,13 +1,7 @@
 /** Classic groups on the real actor kernel: held responses, restarts, full disks and shutdown. */
 import test from 'ava';
 import type { Topic } from '../../../../src/model/topic.ts';
-import type {
-  InspectGroupReply,
-  JoinGroupReply,
-  JoinGroupRequest,
-  SyncGroupReply,
-} from '../../../../src/requests/classic.ts';
-import type { DescribeGroupReply } from '../../../../src/requests/groups.ts';
+import type { ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { codeOf, GROUP, GroupWorld, joining } from '../../../support/actors/coordinator/group-world.ts';
 import { coordinatorName } from '../../../support/actors/state-world.ts';
 
@@ -16,7 +10,7 @@ const asText = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 /** The initial rebalance delay that StateWorld configures. */
 const INITIAL_MS = 500;
 
-const join = (name: string, member = ''): JoinGroupRequest => ({
+const join = (name: string, member = ''): RequestOf<'joinGroup'> => ({
   call: 'joinGroup',
   group: GROUP,
   member,
@@ -31,8 +25,8 @@ const join = (name: string, member = ''): JoinGroupRequest => ({
 interface Running {
   readonly orders: Topic;
   readonly it: GroupWorld;
-  readonly a: JoinGroupReply;
-  readonly b: JoinGroupReply;
+  readonly a: ReplyOf<'joinGroup'>;
+  readonly b: ReplyOf<'joinGroup'>;
 }
 
 /** A stable group of two members. */
@@ -41,7 +35,7 @@ function running(shards = 1): Running {
   const orders = it.topic('orders', 4);
   const [first, second] = [it.asker.sendCall(join('a')), it.asker.sendCall(join('b'))];
   it.advance(INITIAL_MS + INITIAL_MS + 1_000);
-  const [a, b] = [it.asker.reply(first) as JoinGroupReply, it.asker.reply(second) as JoinGroupReply];
+  const [a, b] = [it.asker.reply(first) as ReplyOf<'joinGroup'>, it.asker.reply(second) as ReplyOf<'joinGroup'>];
   const waiting = it.asker.sendCall(sync(b));
   it.settle();
   it.call(sync(a, [a, b]));
@@ -49,7 +43,7 @@ function running(shards = 1): Running {
   return { it, orders, a, b };
 }
 
-const sync = (of: JoinGroupReply, all: readonly JoinGroupReply[] = []) =>
+const sync = (of: ReplyOf<'joinGroup'>, all: readonly ReplyOf<'joinGroup'>[] = []) =>
   ({
     call: 'syncGroup',
     group: GROUP,
@@ -57,7 +51,7 @@ const sync = (of: JoinGroupReply, all: readonly JoinGroupReply[] = []) =>
     generation: of.generation,
     assignments: all.map(({ member }) => ({ member, assignment: text.encode(`for ${member}`), places: [] })),
   }) as const;
-const alive = ({ member, generation }: JoinGroupReply) =>
+const alive = ({ member, generation }: ReplyOf<'joinGroup'>) =>
   ({ call: 'keepAlive', group: GROUP, member, generation }) as const;
 
 for (const shards of [1, 3]) {
@@ -67,7 +61,7 @@ for (const shards of [1, 3]) {
     it.advance(INITIAL_MS - 100);
     t.is(it.asker.answer(first), undefined, 'the initial delay is still running');
     it.advance(INITIAL_MS + 1_000);
-    const [a, b] = [it.asker.reply(first) as JoinGroupReply, it.asker.reply(second) as JoinGroupReply];
+    const [a, b] = [it.asker.reply(first) as ReplyOf<'joinGroup'>, it.asker.reply(second) as ReplyOf<'joinGroup'>];
     t.is(a.leader, a.member);
     t.deepEqual(
       a.members.map(({ member, metadata }) => [member, asText(metadata)]),
@@ -80,8 +74,8 @@ for (const shards of [1, 3]) {
     const waiting = it.asker.sendCall(sync(b));
     it.settle();
     t.is(it.asker.answer(waiting), undefined, 'the leader has not assigned');
-    t.is(asText(it.call<SyncGroupReply>(sync(a, [a, b])).assignment), `for ${a.member}`);
-    t.is(asText((it.asker.reply(waiting) as SyncGroupReply).assignment), `for ${b.member}`);
+    t.is(asText(it.call<ReplyOf<'syncGroup'>>(sync(a, [a, b])).assignment), `for ${a.member}`);
+    t.is(asText((it.asker.reply(waiting) as ReplyOf<'syncGroup'>).assignment), `for ${b.member}`);
   });
 }
 
@@ -89,7 +83,7 @@ test('a node restart causes no rebalance', (t) => {
   const { it, a, b } = running();
   const after = it.restart();
   t.is(after.code(alive(a)), undefined);
-  t.is(asText(after.call<SyncGroupReply>(sync(b)).assignment), `for ${b.member}`);
+  t.is(asText(after.call<ReplyOf<'syncGroup'>>(sync(b)).assignment), `for ${b.member}`);
   after.advance(4_000);
   t.is(after.code(alive(a)), undefined);
   after.advance(3_000);
@@ -101,7 +95,7 @@ test('an assignment that fails to persist is not delivered, and the previous gen
   const { it, a, b } = running();
   const joined = it.asker.sendCall(join('b, anew', b.member));
   it.call(join('a', a.member));
-  const again = it.asker.reply(joined) as JoinGroupReply;
+  const again = it.asker.reply(joined) as ReplyOf<'joinGroup'>;
   t.is(again.generation, a.generation + 1);
   const waiting = it.asker.sendCall(sync(again));
   it.settle();
@@ -128,14 +122,14 @@ test('a non-consumer classic group rejects KIP-848 members', (t) => {
   const it = new GroupWorld();
   const waiting = it.asker.sendCall({ ...join('a'), protocolType: 'connect' });
   it.advance(INITIAL_MS + 1_000);
-  const a = it.asker.reply(waiting) as JoinGroupReply;
+  const a = it.asker.reply(waiting) as ReplyOf<'joinGroup'>;
   t.is(it.code(joining('n')), 'INCONSISTENT_PROTOCOL');
   it.call({ call: 'leaveGroup', group: GROUP, members: [{ member: a.member }] });
   t.is(it.code(joining('n')), undefined, 'an empty group accepts either protocol');
   it.call({ call: 'heartbeat', group: GROUP, member: 'n', epoch: -1, waitMs: 0 });
   const again = it.asker.sendCall(join('c'));
   it.advance(INITIAL_MS + 1_000);
-  t.true((it.asker.reply(again) as JoinGroupReply).generation > 0);
+  t.true((it.asker.reply(again) as ReplyOf<'joinGroup'>).generation > 0);
 });
 
 test('a classic group can be described, and offsets of subscribed topics cannot be deleted', (t) => {
@@ -149,10 +143,10 @@ test('a classic group can be described, and offsets of subscribed topics cannot 
     }) as never;
   it.call(commit(topic, 7));
   it.call(commit(orders, 9));
-  const report = it.call<InspectGroupReply>({ call: 'inspectGroup', group: GROUP }).report;
+  const report = it.call<ReplyOf<'inspectGroup'>>({ call: 'inspectGroup', group: GROUP }).report;
   t.like(report, { kind: 'classic', state: 'stable', protocolType: 'consumer', protocol: 'range' });
   t.is(report.members.length, 2);
-  const described = it.call<DescribeGroupReply>({ call: 'describeGroup', group: GROUP });
+  const described = it.call<ReplyOf<'describeGroup'>>({ call: 'describeGroup', group: GROUP });
   t.is(described.state, 'stable');
   t.deepEqual(
     described.members.map(({ topics }) => topics),

@@ -1,7 +1,7 @@
 /** Heartbeats delayed by the network or by a suspended node. */
 import test from 'ava';
 import type { Topic } from '../../../../src/model/topic.ts';
-import type { HeartbeatReply } from '../../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../../src/requests/request.ts';
 import {
   type Beat,
   beatOf,
@@ -24,16 +24,16 @@ for (const [what, lateOf] of Object.entries(LATE))
   test(`a delayed ${what} on an old connection does not release partitions`, (t) => {
     const { world: it, topic } = world(2);
     const [now, before] = it.askers as [TestClient, TestClient];
-    const beat = (by: TestClient, openedAt: number, said: Beat): HeartbeatReply =>
+    const beat = (by: TestClient, openedAt: number, said: Beat): ReplyOf<'heartbeat'> =>
       replyOf(by.call(beatOf(said), openedAt));
-    const first = replyOf<HeartbeatReply>(before.call(joining('a'), 1));
+    const first = replyOf<ReplyOf<'heartbeat'>>(before.call(joining('a'), 1));
     it.call(joining('b'));
     beat(before, 1, { member: 'a', epoch: first.epoch });
     const half = beat(before, 1, { member: 'a', epoch: first.epoch, owned: owned(topic, 0, 1) });
     it.beat({ member: 'b', epoch: -1 });
     const all = beat(now, 2, { member: 'a', epoch: half.epoch });
     t.deepEqual(partitionsOf(all.assignment), [0, 1, 2, 3]);
-    const { epoch } = it.call<HeartbeatReply>(joining('c'));
+    const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('c'));
     const told = beat(now, 2, { member: 'a', epoch: all.epoch });
     t.deepEqual(partitionsOf(told.assignment), [0, 1], 'two partitions are revoked');
 
@@ -46,14 +46,14 @@ for (const [what, lateOf] of Object.entries(LATE))
 test('a request on an older connection is accepted when retried', (t) => {
   const { world: it } = world(2);
   const [one, other] = it.askers as [TestClient, TestClient];
-  replyOf<HeartbeatReply>(one.call(joining('a'), 2));
+  replyOf<ReplyOf<'heartbeat'>>(one.call(joining('a'), 2));
   const leaving = beatOf({ member: 'a', epoch: -1 });
   t.deepEqual([codeOf(other.call(leaving, 1)), codeOf(other.call(leaving, 1))], ['OVERLOADED', undefined]);
 });
 
 test('sessions do not expire while the node is suspended', (t) => {
   const { world: it } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   it.call(joining('b'));
   it.advance(1_000);
   it.world.clock.standStill(3_600_000);

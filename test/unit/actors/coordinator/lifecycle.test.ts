@@ -1,7 +1,6 @@
 /** Behaviour that classic and KIP-848 groups share with Kafka: empty groups, prompt session expiry and descriptions. */
 import test from 'ava';
-import type { JoinGroupReply } from '../../../../src/requests/classic.ts';
-import type { DescribeGroupReply } from '../../../../src/requests/groups.ts';
+import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { GROUP, type GroupWorld, joining, owned, world } from '../../../support/actors/coordinator/group-world.ts';
 import { RETENTION_MS } from '../../../support/actors/state-world.ts';
 
@@ -24,7 +23,7 @@ const JOINS = {
       maySkip: true,
     });
     node.advance(2_060);
-    const { member, generation } = node.asker.reply(request) as JoinGroupReply;
+    const { member, generation } = node.asker.reply(request) as ReplyOf<'joinGroup'>;
     const places = [{ topic: 'orders', partitions: [0, 1, 2, 3] }];
     const assignments = [{ member, assignment: new Uint8Array(1), places }];
     node.call({ call: 'syncGroup', group: GROUP, member, generation, assignments });
@@ -53,7 +52,7 @@ for (const [protocol, join] of Object.entries(JOINS)) {
     node.call({ call: 'leaveGroup', group: GROUP, members: [{ member: join(node) }] });
     const restarted = node.restart();
     for (let scan = 0; scan < 2; scan++) {
-      t.is(restarted.call<DescribeGroupReply>(DESCRIBE).state, 'empty');
+      t.is(restarted.call<ReplyOf<'describeGroup'>>(DESCRIBE).state, 'empty');
       restarted.advance(RETENTION_MS / 10 + 1);
     }
     t.is(restarted.code(DESCRIBE), 'UNKNOWN_GROUP');
@@ -62,7 +61,7 @@ for (const [protocol, join] of Object.entries(JOINS)) {
   test(`${protocol}: describe shows the assignment and the owner of each partition`, (t) => {
     const { world: node, topic } = world();
     const member = join(node);
-    const { members, partitions } = node.call<DescribeGroupReply>(DESCRIBE);
+    const { members, partitions } = node.call<ReplyOf<'describeGroup'>>(DESCRIBE);
     t.deepEqual(members[0]?.owned, owned(topic, 0, 1, 2, 3));
     t.deepEqual(
       partitions.map((row) => row.member),

@@ -1,7 +1,7 @@
 /** Committed offsets that point past records lost in a power failure under `interval` durability. */
 import test from 'ava';
 import type { Topic } from '../../../../src/model/topic.ts';
-import type { CommittedReply } from '../../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { GROUP, GroupWorld } from '../../../support/actors/coordinator/group-world.ts';
 
 function started(durability: 'interval' | 'fsync'): { world: GroupWorld; topic: Topic; partition: number } {
@@ -17,7 +17,7 @@ const commit = (world: GroupWorld, topic: Topic, offset: number): string | undef
     offsets: [{ topic: topic.id, partition: 0 as never, offset: offset as never }],
   });
 const committed = (world: GroupWorld): number | undefined =>
-  world.call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset;
+  world.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts[0]?.offset;
 
 for (const durability of ['interval', 'fsync'] as const)
   test(`${durability}: a group resumes at the recovered end offset, despite later appends`, (t) => {

@@ -4,18 +4,13 @@ import type { GroupRequest } from '../../../../actors/coordinator/contract.ts';
 import { Topics } from '../../../../src/core/group/groups.ts';
 import { coordinatorOf } from '../../../../src/core/group/hash.ts';
 import type { Topic } from '../../../../src/model/topic.ts';
-import type {
-  CommittedReply,
-  DescribeGroupReply,
-  HeartbeatReply,
-  ResetGroupReply,
-} from '../../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { GROUP, type GroupWorld, joining, world } from '../../../support/actors/coordinator/group-world.ts';
 import { smallBatch } from '../../../support/batches.ts';
 
 test('native commits require the owner and its current epoch, and never move backwards', (t) => {
   const { world: it, topic } = world();
-  const { epoch } = it.call<HeartbeatReply>(joining('a'));
+  const { epoch } = it.call<ReplyOf<'heartbeat'>>(joining('a'));
   const place = { topic: topic.id, partition: 0 as never };
   const commit = (offset: number, who = 'a', at = epoch, metadata = 'x'): GroupRequest & { group: string } => ({
     call: 'commit',
@@ -24,8 +19,8 @@ test('native commits require the owner and its current epoch, and never move bac
     epoch: at,
     offsets: [{ ...place, offset: offset as never, metadata }],
   });
-  const committed = (): CommittedReply['parts'][number] | undefined =>
-    it.call<CommittedReply>({ call: 'committed', group: GROUP, places: [place] }).parts[0];
+  const committed = (): ReplyOf<'committed'>['parts'][number] | undefined =>
+    it.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP, places: [place] }).parts[0];
   t.is(committed()?.offset, -1);
   t.is(it.code(commit(5)), undefined);
   t.is(it.code(commit(3)), undefined, 'a lower offset is acknowledged but ignored');
@@ -49,7 +44,7 @@ test('native commits require the owner and its current epoch, and never move bac
     error.parts.map(({ fault }) => fault?.code),
     ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'INVALID_REQUEST'],
   );
-  t.is(it.restart().call<CommittedReply>({ call: 'committed', group: GROUP }).parts[0]?.offset, 5);
+  t.is(it.restart().call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts[0]?.offset, 5);
 });
 
 test('a commit is neither acknowledged nor visible before it is durable', (t) => {
@@ -64,7 +59,7 @@ test('a commit is neither acknowledged nor visible before it is durable', (t) =>
   it.logOf(GROUP).release();
   it.settle();
   t.is(it.asker.reply(request)?.call, 'commit');
-  t.is((it.asker.reply(look) as CommittedReply).parts[0]?.offset, 7);
+  t.is((it.asker.reply(look) as ReplyOf<'committed'>).parts[0]?.offset, 7);
 });
 
 test('describe reports exact lag, or unknown for an unresponsive partition', (t) => {
@@ -73,7 +68,7 @@ test('describe reports exact lag, or unknown for an unresponsive partition', (t)
   const offsets = [{ topic: topic.id, partition: 0 as never, offset: 12 as never }];
   it.call({ call: 'commit', group: GROUP, member: '', epoch: -1, offsets });
   it.call(joining('a'));
-  const { partitions, state, members } = it.call<DescribeGroupReply>({ call: 'describeGroup', group: GROUP });
+  const { partitions, state, members } = it.call<ReplyOf<'describeGroup'>>({ call: 'describeGroup', group: GROUP });
   t.is(state, 'stable');
   t.like(members[0], { member: 'a', client: 'test', topics: ['orders'] });
   t.like(partitions[0], { topicName: 'orders', committed: 12, begin: 0, end: 30, member: 'a' });
@@ -84,7 +79,7 @@ test('describe reports exact lag, or unknown for an unresponsive partition', (t)
   it.log(topic.partitions[0] as number).silent = true;
   const incoming = it.asker.sendCall({ call: 'describeGroup', group: GROUP });
   it.advance(3_000);
-  const late = it.asker.reply(incoming) as DescribeGroupReply;
+  const late = it.asker.reply(incoming) as ReplyOf<'describeGroup'>;
   t.like(late.partitions[0], { committed: 12, end: -1, lag: 'unknown' });
   t.is(late.partitions[1]?.end, 0);
 });
@@ -103,8 +98,8 @@ test('a reset accepts begin, end or an offset in range, and a dry run changes no
   const offsets = [{ topic: topic.id, partition: 0 as never, offset: 15 as never }];
   it.call({ call: 'commit', group: GROUP, member: '', epoch: -1, offsets });
   const committed = (): number | undefined =>
-    it.call<CommittedReply>({ call: 'committed', group: GROUP, places: [at(0, '')] }).parts[0]?.offset;
-  const dry = it.call<ResetGroupReply>(reset(true, at(0, 'begin'), at(1, 'end'), at(9, 'end')));
+    it.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP, places: [at(0, '')] }).parts[0]?.offset;
+  const dry = it.call<ReplyOf<'resetGroup'>>(reset(true, at(0, 'begin'), at(1, 'end'), at(9, 'end')));
   t.deepEqual(dry.parts.map((part) => ('fault' in part ? part.fault.code : [part.from, part.to])) as unknown[], [
     [15, 0],
     [-1, 0],
@@ -113,7 +108,7 @@ test('a reset accepts begin, end or an offset in range, and a dry run changes no
   t.is(committed(), 15);
   it.call(reset(false, at(0, { offset: 4 })));
   t.is(committed(), 4, 'an admin may go back');
-  const outside = it.call<ResetGroupReply>(reset(false, at(0, { offset: 21 })));
+  const outside = it.call<ReplyOf<'resetGroup'>>(reset(false, at(0, { offset: 21 })));
   t.like(outside.parts[0], { fault: { code: 'OFFSET_OUT_OF_RANGE' } });
   it.call(joining('a'));
   t.is(it.code(reset(false, at(0, 'end'))), 'GROUP_NOT_EMPTY');
@@ -152,7 +147,7 @@ test('offsets of a topic deleted while the coordinator was stopped are dropped w
   const second = it.restart();
   // No coordinator is running yet, because they start on demand.
   second.asker.ask('catalog', { type: 'remove', name: 'orders' });
-  t.deepEqual(second.call<CommittedReply>({ call: 'committed', group: GROUP }).parts, []);
+  t.deepEqual(second.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts, []);
 });
 
 test('a restart resets the offsets of in-memory topics only', (t) => {
@@ -162,7 +157,7 @@ test('a restart resets the offsets of in-memory topics only', (t) => {
   const offsets = [topic, fleeting].map(({ id }) => ({ topic: id, partition: 0 as never, offset: 3 as never }));
   const commit = { call: 'commit', group: GROUP, member: '', epoch: -1, offsets } as const;
   const committed = (world: GroupWorld): number[] =>
-    world.call<CommittedReply>({ call: 'committed', group: GROUP }).parts.map(({ offset }) => offset);
+    world.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }).parts.map(({ offset }) => offset);
   it.call(commit);
   const startedAt = it.world.clock.now() + 1;
   const second = it.restart({ startedAt });
@@ -185,13 +180,13 @@ test('the log is trimmed after a snapshot and replays to the same state', (t) =>
   it.settle();
   t.true(log.begin > 0, 'it was trimmed');
   t.true(log.sizeBytes < 12 * 1024 * 1024);
-  const before = it.call<CommittedReply>({ call: 'committed', group: GROUP });
+  const before = it.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP });
   t.deepEqual(
     before.parts.map(({ offset }) => offset),
     [1_199, 1_199, 1_199, 1_199],
   );
   const after = it.restart();
-  t.deepEqual(after.call<CommittedReply>({ call: 'committed', group: GROUP }), before);
+  t.deepEqual(after.call<ReplyOf<'committed'>>({ call: 'committed', group: GROUP }), before);
   t.is(after.beat({ member: 'a', epoch: 1 }).epoch, 1);
 });
 
@@ -232,6 +227,6 @@ test.serial('deleting a topic updates only the groups that used it', (t) => {
   t.is(looks, 0);
   it.asker.ask('catalog', { type: 'remove', name: 'orders' });
   it.settle();
-  t.deepEqual(it.call<CommittedReply>({ call: 'committed', group: 'job 7' }).parts, []);
+  t.deepEqual(it.call<ReplyOf<'committed'>>({ call: 'committed', group: 'job 7' }).parts, []);
   t.is(it.code({ call: 'deleteGroup', group: 'job 7' }), undefined, 'the group outlives its topic');
 });

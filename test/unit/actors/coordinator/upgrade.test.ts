@@ -1,7 +1,7 @@
 /** An upgrade to KIP-848 is written atomically, even if the log rejects a write. */
 import test from 'ava';
 import { fault } from '../../../../src/model/faults.ts';
-import type { JoinGroupReply } from '../../../../src/requests/classic.ts';
+import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { GROUP, GroupWorld, joining } from '../../../support/actors/coordinator/group-world.ts';
 
 /** Exceeds the target batch size, so the records share a batch only because they form one step. */
@@ -16,7 +16,7 @@ function assigned(): GroupWorld {
   const ask = { call: 'joinGroup', group: GROUP, member: '', protocolType: 'consumer', protocols, ...times } as const;
   const request = it.asker.sendCall(ask);
   it.advance(2_000);
-  const { member, generation } = it.asker.reply(request) as JoinGroupReply;
+  const { member, generation } = it.asker.reply(request) as ReplyOf<'joinGroup'>;
   const places = [{ topic: 'orders', partitions: [0, 1, 2, 3] }];
   const assignments = [{ member, assignment: new Uint8Array(1), places }];
   it.call({ call: 'syncGroup', group: GROUP, member, generation, assignments });

@@ -2,7 +2,8 @@
 import test from 'ava';
 import { fieldsCodec } from '../../../../runtime/transport/envelope.ts';
 import { encodeRequest } from '../../../../src/protocols/native/codec.ts';
-import type { ProduceReply, Reply } from '../../../../src/requests/request.ts';
+import type { ProduceReply } from '../../../../src/requests/calls/produce.ts';
+import type { Reply } from '../../../../src/requests/request.ts';
 import { batchOf, type ConnectionWorld, inWorld, produce, topicOf } from '../../../support/actors/connection/world.ts';
 import { until } from '../../../support/until.ts';
 

@@ -1,12 +1,12 @@
 /** Node status when free disk space cannot be measured. */
 import test from 'ava';
-import type { NodeReply, RefusedReply } from '../../../../src/requests/request.ts';
+import type { RefusedReply, ReplyOf } from '../../../../src/requests/request.ts';
 import { ConnectionWorld } from '../../../support/actors/connection/world.ts';
 
 test('a shard whose space query fails is still reported as running', async (t) => {
   const world = new ConnectionWorld({ spaceless: [0] });
   const client = await world.client();
-  const { shards, storage } = await client.ask<NodeReply>({ call: 'node' });
+  const { shards, storage } = await client.ask<ReplyOf<'node'>>({ call: 'node' });
   t.deepEqual(
     shards.map(({ state }) => state),
     ['running', 'running'],

@@ -159,6 +159,18 @@ test('an in-flight read is retried after a disconnect', async (t) => {
   t.is(seen, 4);
 });
 
+test('a read of the accounts is retried too, but not a change by the same call as a read', async (t) => {
+  const { node, clock, client } = await connected();
+  let reads = 0;
+  node.fate = ({ call }) =>
+    call === 'topicAccess' ? 'forget' : call !== 'bans' ? undefined : ++reads < 3 ? 'forget' : { call, bans: [] };
+  t.deepEqual([await clock.until(client.call({ call: 'bans' })), reads], [{ call: 'bans', bans: [] }, 3]);
+  await t.throwsAsync(clock.until(client.call({ call: 'topicAccess', name: 't', mode: 'read-only' })), {
+    code: 'DISCONNECTED',
+  });
+  t.is(node.requests.filter(({ call }) => call === 'topicAccess').length, 1);
+});
+
 test('an in-flight mutation is not retried after a disconnect, and fails as retryable', async (t) => {
   const { node, clock, client } = await connected();
   const creations = (): Request[] => node.requests.filter(({ call }) => call === 'createTopic');

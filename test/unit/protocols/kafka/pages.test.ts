@@ -7,7 +7,7 @@ import type { DescribeTopicPartitionsResponse } from '../../../../src/protocols/
 import { serveDescribeTopicPartitions } from '../../../../src/protocols/kafka/serve/describe-topic-partitions.ts';
 import type { Peer } from '../../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../../src/protocols/kafka/topic-names.ts';
-import { OPEN_ACCESS } from '../../../../src/requests/access.ts';
+import { OPEN_ACCESS } from '../../../../src/requests/session-access.ts';
 
 const topic: Topic = {
   ...{ id: id(5), name: 'wide', createdAt: id(0), settings: TOPIC_DEFAULTS, version: 1 },

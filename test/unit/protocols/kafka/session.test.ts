@@ -13,7 +13,8 @@ import { NO_UUID, Reader } from '../../../../src/protocols/kafka/codec/reader.ts
 import { errorOf, errors } from '../../../../src/protocols/kafka/faults.ts';
 import { KafkaSession } from '../../../../src/protocols/kafka/session.ts';
 import type { ProduceCall, SessionAction } from '../../../../src/protocols/session.ts';
-import type { ProduceReply, Reply } from '../../../../src/requests/request.ts';
+import type { ProduceReply } from '../../../../src/requests/calls/produce.ts';
+import type { Reply } from '../../../../src/requests/request.ts';
 import { smallBatch } from '../../../support/batches.ts';
 import { requestFrame } from '../../../support/kafka/frames.ts';
 

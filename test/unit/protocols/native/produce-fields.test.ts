@@ -1,13 +1,13 @@
 /** Differential test of the produce fast path against the generic decoder. */
 import test from 'ava';
 import fc from 'fast-check';
-import { readProduceFast } from '../../../../src/protocols/native/calls/produce-fields.ts';
 import { calls } from '../../../../src/protocols/native/calls.ts';
 import { encodeRequest } from '../../../../src/protocols/native/codec.ts';
 import { openFrame } from '../../../../src/protocols/native/frame.ts';
+import { readProduceFast } from '../../../../src/protocols/native/produce-fields.ts';
 import { isPlainMap } from '../../../../src/protocols/native/scan.ts';
-import { ValidationContext } from '../../../../src/protocols/native/shape.ts';
-import type { ProduceRequest } from '../../../../src/requests/request.ts';
+import type { ProduceRequest } from '../../../../src/requests/calls/produce.ts';
+import { ValidationContext } from '../../../../src/requests/shapes/shape.ts';
 import { msgpackFields } from '../../../support/protocols/native/msgpack.ts';
 import { anyRequest } from '../../../support/protocols/native/values.ts';
 
@@ -19,10 +19,10 @@ function fieldsOf(request: ProduceRequest): { readonly fields: Uint8Array; reado
   return frame.value;
 }
 
-function readGenerally(fields: Uint8Array, raw: Uint8Array): ProduceRequest | undefined {
-  return isPlainMap(fields)
-    ? calls.produce.request.read(codec.decode(fields), raw, new ValidationContext(true))
-    : undefined;
+function readGenerally(fields: Uint8Array, raw: Uint8Array): object | undefined {
+  const context = new ValidationContext(true);
+  const read = isPlainMap(fields) ? calls.produce.request.read(codec.decode(fields), raw, context) : undefined;
+  return read && { ...read, call: 'produce' };
 }
 
 test('the fast path accepts typical requests', (t) => {

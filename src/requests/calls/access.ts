@@ -1,0 +1,213 @@
+/** The calls for logins, accounts, ACL rules, bans, topic modes and the audit log. */
+import {
+  ACTIONS,
+  type AclRule,
+  type Ban,
+  RESOURCE_TYPES,
+  SASL_MECHANISMS,
+  SCRAM_MECHANISMS,
+  type ScramMechanism,
+  TOPIC_MODES,
+  type TopicMode,
+} from '../../model/access.ts';
+import { DELEGATION_TYPES, type DelegationReport, type Findings } from '../../model/delegations.ts';
+import { call, internalCall, type RepliesOf, type RequestsOf } from '../call.ts';
+import { loginOnly, onCluster, onTopic } from '../needs.ts';
+import { many, topicName, validateOnly } from '../shapes/common.ts';
+import { anyString, flag, integer, list, natural, oneOf, optional, struct, structOf, text } from '../shapes/shape.ts';
+
+const RULES_PER_REQUEST_MAX = 1_000;
+const AUDIT_ENTRIES_MAX = 1_000;
+
+export interface UserDescription {
+  readonly name: string;
+  /** Administrators have every right. */
+  readonly admin: boolean;
+  readonly mechanisms: readonly { readonly mechanism: ScramMechanism; readonly iterations: number }[];
+  readonly hasSigningKey: boolean;
+  /** During a rotation: when the previous secrets stop working, in Unix ms. */
+  readonly previousSecretsUntil?: number;
+}
+
+export interface UserOptions {
+  readonly password?: string;
+  /** In place of `password`: an exported hash, `!` for no password, or a hash from Mosquitto or RabbitMQ, which does not allow SCRAM. */
+  readonly passwordHash?: string;
+  /** The secret key of RocketMQ clients; empty to remove it. */
+  readonly signingKey?: string;
+  readonly admin?: boolean;
+  /**
+   * With a new password or signing key: how long the old secrets and their logins stay valid, in ms. Default: 0. Without one,
+   * it sets the remaining time of a rotation, and 0 ends it.
+   */
+  readonly graceMs?: number;
+}
+
+/** A password that the client has hashed itself (KIP-554). */
+export interface SaltedPassword {
+  readonly iterations: number;
+  readonly salt: Uint8Array;
+  readonly saltedPassword: Uint8Array;
+}
+
+export interface AuditEntry {
+  /** ISO 8601. */
+  readonly time: string;
+  readonly user: string;
+  readonly address: string;
+  readonly operation: string;
+  /** `type:name`. */
+  readonly resource: string;
+  /** JSON text, which is truncated if it is long. */
+  readonly details?: string;
+  readonly error?: string;
+}
+
+export interface TopicAccess {
+  readonly mode: TopicMode;
+  /** Users with the right to write, from at least one address. `*` is every user without a deny rule. */
+  readonly producers: readonly string[];
+  readonly consumers: readonly string[];
+}
+
+const label = text(1, 255);
+const mode = oneOf(...TOPIC_MODES);
+const rule = struct<AclRule>({
+  effect: oneOf('allow', 'deny'),
+  user: label,
+  address: label,
+  action: oneOf(...ACTIONS, 'all'),
+  type: oneOf(...RESOURCE_TYPES),
+  name: label,
+  prefix: flag,
+});
+const ban = struct<Ban>({ type: oneOf('address', 'user'), name: label, until: optional(natural()) });
+const user = struct<UserDescription>({
+  name: anyString,
+  admin: flag,
+  hasSigningKey: flag,
+  previousSecretsUntil: optional(natural()),
+  mechanisms: many(structOf({ mechanism: oneOf(...SCRAM_MECHANISMS), iterations: natural() })),
+});
+const entry = struct<AuditEntry>({
+  time: anyString,
+  user: anyString,
+  address: anyString,
+  operation: anyString,
+  resource: anyString,
+  details: optional(anyString),
+  error: optional(anyString),
+});
+const delegation = struct<DelegationReport>({
+  type: oneOf(...DELEGATION_TYPES),
+  name: anyString,
+  user: optional(anyString),
+  refusal: optional(anyString),
+});
+const rules = list(rule, RULES_PER_REQUEST_MAX);
+
+/** The security service answers these. */
+export const accountCalls = {
+  users: call({ kind: 71, effect: 'read', needs: onCluster('describe'), request: {}, reply: { users: many(user) } }),
+  /** With `create`, the account must not exist yet. Otherwise it must exist. */
+  alterUser: call({
+    kind: 72,
+    effect: 'change',
+    needs: onCluster('alter'),
+    request: struct<UserOptions & { readonly name: string; readonly create: boolean }>({
+      name: label,
+      create: flag,
+      password: optional(anyString),
+      passwordHash: optional(anyString),
+      signingKey: optional(anyString),
+      admin: optional(flag),
+      graceMs: optional(natural()),
+    }),
+    reply: {},
+  }),
+  /** Creates the account if needed, and deletes it with its last credential. */
+  alterScram: internalCall<{
+    name: string;
+    changes: readonly { readonly mechanism: ScramMechanism; readonly password: SaltedPassword | null }[];
+  }>({ effect: 'change', needs: onCluster('alter'), produces: null }),
+  /** Also deletes the user's ACL rules. */
+  deleteUser: call({
+    kind: 73,
+    effect: 'destroy',
+    needs: onCluster('alter'),
+    request: { name: label, validateOnly },
+    reply: {},
+  }),
+  acls: call({ kind: 74, effect: 'read', needs: onCluster('describe'), request: {}, reply: { rules: many(rule) } }),
+  alterAcls: call({
+    kind: 75,
+    effect: 'change',
+    needs: onCluster('alter'),
+    request: { add: rules, remove: rules, validateOnly },
+    reply: { removed: natural() },
+  }),
+  bans: call({ kind: 76, effect: 'read', needs: onCluster('describe'), request: {}, reply: { bans: many(ban) } }),
+  /** A ban that ends in the past lifts the existing one. */
+  alterBan: call({ kind: 77, effect: 'change', needs: onCluster('alter'), request: { ban, validateOnly }, reply: {} }),
+  /** Sets the mode first, if one is given. */
+  topicAccess: call({
+    kind: 78,
+    effect: (r) => (r.mode === undefined ? 'read' : 'change'),
+    needs: (r) => [...(r.mode === undefined ? [] : onTopic('alterConfigs')(r)), ...onCluster('describe')()],
+    request: { name: topicName, mode: optional(mode) },
+    reply: struct<TopicAccess>({ mode, producers: many(anyString), consumers: many(anyString) }),
+  }),
+  /** The node's newest entries, oldest first. */
+  auditLog: call({
+    kind: 79,
+    effect: 'read',
+    needs: onCluster('alter'),
+    request: { limit: integer(1, AUDIT_ENTRIES_MAX) },
+    reply: { entries: many(entry) },
+  }),
+};
+
+export type AccessRequest = RequestsOf<typeof accountCalls>;
+export type AccessReply = RepliesOf<typeof accountCalls>;
+
+export const isAccessRequest = (request: { readonly call: string }): request is AccessRequest =>
+  Object.hasOwn(accountCalls, request.call);
+
+export const accessCalls = {
+  ...accountCalls,
+  /** One step of a SASL exchange. It is the only call that is served before the login. */
+  authenticate: call({
+    kind: 70,
+    effect: 'change',
+    audit: false,
+    needs: loginOnly,
+    request: { mechanism: oneOf(...SASL_MECHANISMS), message: anyString },
+    reply: {
+      message: anyString,
+      /** Present once the login is complete. */
+      user: optional(anyString),
+      /** Time until the login expires, if it does. */
+      lifetimeMs: optional(natural()),
+    },
+  }),
+  /**
+   * Lists or changes the recorded users of indirect access. Without `name`, a listing has the objects whose user is missing
+   * or refused, and an assignment only the former.
+   */
+  delegations: call({
+    kind: 81,
+    effect: (r) => (r.endUser !== undefined ? 'destroy' : r.assign !== undefined ? 'change' : 'read'),
+    needs: onCluster('alter'),
+    request: {
+      type: optional(oneOf(...DELEGATION_TYPES)),
+      name: optional(anyString),
+      /** Lists the objects that have this recorded user, whether or not it is refused. */
+      ofUser: optional(label),
+      /** Records this user in the selected objects, except in those for which it lacks a right. */
+      assign: optional(label),
+      /** Removes the repeating messages of this user, and takes its name from its delayed ones, which are then never sent. */
+      endUser: optional(label),
+    },
+    reply: struct<Findings>({ items: many(delegation), more: flag }),
+  }),
+};

@@ -1,0 +1,88 @@
+/** The calls that list and manage plugins on all nodes, and that precede requests to their keyed actors. */
+import { actorTopicsOf } from '../../model/keyed-actors.ts';
+import { KIB } from '../../model/limits.ts';
+import {
+  OPTIONS_CHARS_MAX,
+  PLUGIN_ACTIONS,
+  PLUGIN_STATES,
+  type PluginStatus,
+  withPluginState,
+} from '../../model/plugins.ts';
+import { byAction, call } from '../call.ts';
+import { need, onCluster } from '../needs.ts';
+import { validateOnly } from '../shapes/common.ts';
+import { converted } from '../shapes/direction.ts';
+import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shapes/shape.ts';
+
+const ITEMS_MAX = 10_000;
+
+const status = struct<PluginStatus>({
+  name: anyString,
+  node: natural(),
+  file: anyString,
+  state: oneOf(...PLUGIN_STATES),
+  restarts: natural(),
+  lastError: anyString,
+  intercepts: list(anyString, ITEMS_MAX),
+  consumes: list(anyString, ITEMS_MAX),
+  onFailure: oneOf('open', 'closed'),
+  memoryBytes: natural(),
+  digest: optional(anyString),
+  added: flag,
+  partitions: natural(),
+  stalled: optional(list(anyString, ITEMS_MAX)),
+  stalledSince: optional(natural()),
+  version: optional(natural()),
+  waiting: optional(anyString),
+});
+
+export const ACTOR_ACTIONS = ['requestIds', 'set', 'delete', 'migrate'] as const;
+
+export const pluginCalls = {
+  /** Only `remove` has a dry run, whose reply has the plugin's present status. */
+  plugins: call({
+    kind: 80,
+    effect: byAction({
+      list: 'read',
+      reload: 'change',
+      disable: 'change',
+      enable: 'change',
+      add: 'change',
+      remove: 'destroy',
+    }),
+    needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(),
+    request: {
+      action: oneOf(...PLUGIN_ACTIONS),
+      /** Empty for `list` and `add`. */
+      name: text(0, 64),
+      /** For `add`: a module in `plugin.folder`, and its options as JSON. */
+      file: optional(text(1, 4_096)),
+      options: optional(text(2, OPTIONS_CHARS_MAX)),
+      validateOnly,
+    },
+    // A node of 0.6.0 sends `stalled` and `waiting` as `running`.
+    reply: { plugins: list(converted(status, withPluginState), ITEMS_MAX) },
+  }),
+  /**
+   * A client sends this before a message that not every release understands: its first one with a request id, and each change
+   * of an actor. The node refuses it if that message would be ignored or would expire, and audits a change.
+   */
+  checkActors: call({
+    kind: 24,
+    effect: byAction({ requestIds: 'read', set: 'change', migrate: 'change', delete: 'destroy' }),
+    needs: ({ name, action }) => {
+      const { control, reply } = actorTopicsOf(name);
+      return action === 'requestIds' ? [] : [need('write', 'topic', control), need('read', 'topic', reply)];
+    },
+    retry: 'safe',
+    request: {
+      /** The plugin's name. */
+      name: text(1, 64),
+      action: oneOf(...ACTOR_ACTIONS),
+      /** Absent for `requestIds`, and for a migration of all actors. */
+      key: optional(text(1, KIB)),
+      validateOnly,
+    },
+    reply: {},
+  }),
+};

@@ -1,0 +1,172 @@
+/** The calls that look up, describe and change topics. */
+import type { Principal } from '../../model/access.ts';
+import type { Fault } from '../../model/faults.ts';
+import type { NodeId, Offset, PartitionId, PartitionIndex, TopicId } from '../../model/ids.ts';
+import { NAMES_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
+import type { ReplicaReport } from '../../model/metadata/replicas.ts';
+import { type ConfigTextChange, TOPIC_SETTING_NAMES, type Topic } from '../../model/topic.ts';
+import { call, ROUTINE } from '../call.ts';
+import { loginOnly, type Need, onTopic } from '../needs.ts';
+import { many, pair, partitionCount, topic, topicId, topicName, undoId } from '../shapes/common.ts';
+import {
+  anyString,
+  byField,
+  faultShape,
+  flag,
+  internal,
+  list,
+  natural,
+  oneOf,
+  optional,
+  struct,
+  structOf,
+  topicSettings,
+  type ValueOf,
+} from '../shapes/shape.ts';
+import { replicaReport } from './cluster.ts';
+
+export interface PartitionReport {
+  readonly partition: PartitionIndex;
+  readonly id: PartitionId;
+  readonly begin: Offset;
+  /** Last stable offset. */
+  readonly end: Offset;
+  /** Records before this offset are fsynced on this node. */
+  readonly durable: Offset;
+  /** Log end offset. */
+  readonly appended: Offset;
+  /** On request, if the partition has records: the first offset that any group, queue or session still needs. */
+  readonly unconsumed?: Offset;
+  readonly bytes: number;
+  readonly segments: number;
+  /** Inclusive offset ranges that are corrupt on disk. */
+  readonly damaged: readonly (readonly [Offset, Offset])[];
+}
+
+export interface TopicDescription {
+  readonly topic: Topic;
+  /** With `unconsumed`: a group or queue of the topic has a retry or dead-letter topic, and the user may not describe both. */
+  readonly hasHiddenRetries?: boolean;
+  /** In a cluster: the leader and replicas of each partition. */
+  readonly placement?: readonly ReplicaReport[];
+  readonly partitions: readonly (PartitionReport | { readonly partition: PartitionIndex; readonly fault: Fault })[];
+}
+
+const report = struct<PartitionReport>({
+  partition: natural(),
+  id: natural(),
+  begin: natural(),
+  end: natural(),
+  durable: natural(),
+  appended: natural(),
+  unconsumed: optional(natural()),
+  bytes: natural(),
+  segments: natural(),
+  damaged: many(pair(natural<Offset>())),
+});
+
+/** What a change of a topic and its preview have in common. */
+export const topicChange = {
+  name: topicName,
+  /** The new partition count, which can only increase. */
+  partitions: optional(partitionCount),
+  settings: topicSettings,
+  /** Settings to reset to their defaults. */
+  byDefault: optional(list(oneOf(...TOPIC_SETTING_NAMES), TOPIC_SETTING_NAMES.length)),
+};
+
+const ofOtherProtocols = {
+  /** For a connection that serves several users. By default the connection's user makes the change. */
+  principal: internal<Principal>(),
+  /** The replicas of each new partition. By default the controller chooses them. */
+  assignments: internal<readonly (readonly NodeId[])[]>(),
+  configText: internal<ConfigTextChange>(),
+  validateOnly: internal<boolean>(),
+};
+
+export function toAlterTopic(r: ValueOf<typeof topicChange & typeof ofOtherProtocols>): Need[] {
+  const grows = r.partitions !== undefined;
+  const configures = !grows || Object.keys({ ...r.settings, ...r.configText, ...r.byDefault }).length > 0;
+  return [...(grows ? onTopic('alter')(r) : []), ...(configures ? onTopic('alterConfigs')(r) : [])];
+}
+
+export const topicCalls = {
+  /** Looks up topics by name or id. `create` creates missing topics if auto-creation is enabled. */
+  resolve: call({
+    kind: 4,
+    ...ROUTINE,
+    effect: (r) => (r.create ? 'change' : 'read'),
+    // The guard demands `describe` on each topic, and `create` on each that the request would create.
+    needs: loginOnly,
+    // A topic may have very many partitions.
+    large: (r) => r.names.length + (r.ids?.length ?? 0) > 1,
+    request: {
+      names: list(topicName, NAMES_PER_REQUEST_MAX),
+      create: flag,
+      /** Their results follow those of `names`. Unknown ids are never created. */
+      ids: internal<readonly TopicId[]>(),
+      /** Also finds `__consumer_offsets`. */
+      internal: internal<boolean>(),
+    },
+    reply: {
+      topics: list(
+        byField('fault', structOf({ name: anyString, fault: faultShape }), structOf({ topic })),
+        NAMES_PER_REQUEST_MAX,
+      ),
+    },
+  }),
+  /** Lists all topics, or those with the given ids as far as they exist. */
+  topics: call({
+    kind: 5,
+    effect: 'read',
+    needs: loginOnly,
+    visible: (r, may) => ({ ...r, topics: r.topics.filter(({ name }) => may('topic', name)) }),
+    large: true,
+    request: { ids: optional(list(topicId, NAMES_PER_REQUEST_MAX)) },
+    reply: { topics: many(topic) },
+  }),
+  /** Responds once every shard can use the topic. `partitions` defaults to the node's setting. */
+  createTopic: call({
+    kind: 6,
+    effect: 'change',
+    needs: onTopic('create'),
+    request: { name: topicName, partitions: optional(partitionCount), settings: topicSettings, ...ofOtherProtocols },
+    reply: { topic },
+  }),
+  /** The change can shorten the retention, and `undo` is for that case. */
+  alterTopic: call({
+    kind: 7,
+    effect: 'destroy',
+    needs: toAlterTopic,
+    request: { ...topicChange, undo: optional(undoId), ...ofOtherProtocols },
+    reply: { topic },
+  }),
+  /** The reply has the topic's last state. */
+  deleteTopic: call({
+    kind: 8,
+    effect: 'destroy',
+    needs: onTopic('delete'),
+    request: { name: topicName, undo: optional(undoId) },
+    reply: { topic },
+  }),
+  describeTopic: call({
+    kind: 9,
+    effect: 'read',
+    needs: onTopic('describe'),
+    large: true,
+    request: {
+      name: topicName,
+      /** Asks for {@link PartitionReport.unconsumed}. */
+      unconsumed: optional(flag),
+    },
+    reply: struct<TopicDescription>({
+      topic,
+      partitions: list(
+        byField('fault', structOf({ partition: natural<PartitionIndex>(), fault: faultShape }), report),
+        PARTITIONS_PER_TOPIC_MAX,
+      ),
+      hasHiddenRetries: optional(flag),
+      placement: optional(list(replicaReport, PARTITIONS_PER_TOPIC_MAX)),
+    }),
+  }),
+};

@@ -1,0 +1,66 @@
+/** The call that lists, applies and forgets the entries of what can be undone. */
+import { byAction, call } from '../call.ts';
+import { loginOnly } from '../needs.ts';
+import { undoId, validateOnly } from '../shapes/common.ts';
+import { anyString, flag, list, natural, oneOf, optional, struct } from '../shapes/shape.ts';
+import { impact } from './dependents.ts';
+
+/** A deletion, purge, reset or shortened retention that can be taken back. */
+export interface Undoable {
+  /** The argument of `apply` and `forget`. */
+  readonly id: string;
+  /** The command that would be taken back, such as `topic delete` or `queue purge`. */
+  readonly action: string;
+  /** The name of the topic, queue, group or setting. */
+  readonly subject: string;
+  /** When the action was carried out, in ms since 1970. */
+  readonly at: number;
+  /** When the entry expires, in ms since 1970. It is given up earlier if the broker needs the room. */
+  readonly until: number;
+  /** Who carried the action out, if the cluster has accounts. */
+  readonly user?: string;
+  /** How many messages are kept. */
+  readonly messages: number;
+  /** An estimate of the disk space that is kept, for one replica. */
+  readonly bytes: number;
+  /** An undo was interrupted, and has to be repeated. */
+  readonly isApplying?: boolean;
+}
+
+const undoable = struct<Undoable>({
+  id: anyString,
+  action: anyString,
+  subject: anyString,
+  at: natural(),
+  until: natural(),
+  user: optional(anyString),
+  messages: natural(),
+  bytes: natural(),
+  isApplying: optional(flag),
+});
+
+export const undoCalls = {
+  undo: call({
+    kind: 23,
+    effect: byAction({ offer: 'read', list: 'read', apply: 'change', forget: 'destroy' }),
+    needsMetadata: true,
+    // The handler checks the rights that each entry needs.
+    needs: loginOnly,
+    large: (r) => r.action === 'list' && r.id === undefined,
+    request: {
+      /** `offer` returns only a fresh id for an action that is to be kept, or none if the cluster keeps nothing. */
+      action: oneOf('offer', 'list', 'apply', 'forget'),
+      /** Needed by `apply` and `forget`. With `list`, it selects one entry. */
+      id: optional(undoId),
+      validateOnly,
+    },
+    reply: {
+      /** The present value of `undo.keepMs`. */
+      keepMs: natural(),
+      /** Newest first. For `apply` and `forget`, the one entry as it was. */
+      entries: list(undoable, 10_000),
+      offered: optional(anyString),
+      impact: optional(impact),
+    },
+  }),
+};
