@@ -1,5 +1,5 @@
 /** The extensions of the queue coordinator. Their names are part of the storage format. */
-import type { ExtensionName } from '../src/model/state-kinds.ts';
+import type { ExtensionName } from '../src/model/metadata/state-kinds.ts';
 import { AmqpExtension } from './amqp/coordinator/extension.ts';
 import { MqttExtension } from './mqtt/coordinator/extension.ts';
 import type { ExtensionFactory } from './queue-coordinator/extension.ts';

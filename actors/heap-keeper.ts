@@ -7,12 +7,12 @@
 import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { RecordCache } from '../src/core/delivery/record-cache.ts';
 import { PARTITIONS_FOLDER, parsePartitionName } from '../src/core/log/format/paths.ts';
-import { HEAP_KINDS, type HeapAccount, type HeapKind } from '../src/model/heap-account.ts';
+import type { EmitMetric } from '../src/model/activity/metrics.ts';
+import { HEAP_KINDS, type HeapAccount, type HeapKind } from '../src/model/budgets/heap-account.ts';
 import { FIRST_USER_PARTITION, id } from '../src/model/ids.ts';
 import { nodesOf } from '../src/model/metadata/cluster.ts';
 import { type HeapRoom, metadataBytes } from '../src/model/metadata/heap-size.ts';
-import type { EmitMetric } from '../src/model/metrics.ts';
-import { undoEntries } from '../src/model/undo.ts';
+import { undoEntries } from '../src/model/operations/undo.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 import type { RequestServices } from './requests/request-context.ts';

@@ -6,13 +6,13 @@
  */
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
+import { unreachable } from '../src/base/assert.ts';
 import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/core/log/format/paths.ts';
 import { FreeSpace } from '../src/core/log/free-space.ts';
-import { unreachable } from '../src/model/assert.ts';
 import { fault } from '../src/model/faults.ts';
 import type { PartitionId } from '../src/model/ids.ts';
 import { MIB } from '../src/model/limits.ts';
-import { undoEntries } from '../src/model/undo.ts';
+import { undoEntries } from '../src/model/operations/undo.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from './messaging/continuation.ts';
 import { type PartitionResponse, partitionAddress, type Reclaim } from './partition/contract.ts';

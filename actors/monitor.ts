@@ -5,18 +5,18 @@
  */
 
 import type { Actor, Address, Context } from '../runtime/actor.ts';
-import { ANONYMOUS } from '../src/model/access.ts';
+import { sortItems } from '../src/base/sort.ts';
+import { ANONYMOUS } from '../src/model/access/access.ts';
 import { appMetrics } from '../src/model/activity/app-metrics.ts';
 import type { ClientTraffic } from '../src/model/activity/client-traffic.ts';
+import { type EmitMetric, OTHER, type Sample, SampleSet } from '../src/model/activity/metrics.ts';
 import { unsavedUses } from '../src/model/activity/saved-uses.ts';
 import { SINCE, USE_DOCUMENTS } from '../src/model/activity/use.ts';
 import { VHOST_TOPIC_MARK, vhostOf } from '../src/model/amqp/mapping.ts';
-import { findApp } from '../src/model/app.ts';
+import { findApp } from '../src/model/budgets/app.ts';
 import { type Fault, fault, type Result } from '../src/model/faults.ts';
 import type { TopicId } from '../src/model/ids.ts';
-import { type EmitMetric, OTHER, type Sample, SampleSet } from '../src/model/metrics.ts';
-import { sortItems } from '../src/model/sort.ts';
-import type { Topic } from '../src/model/topic.ts';
+import type { Topic } from '../src/model/topics/topic.ts';
 import type { AccessReply } from '../src/requests/calls/access.ts';
 import {
   CLIENT_IDS_LISTED,

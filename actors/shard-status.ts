@@ -5,8 +5,8 @@
 
 import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskSpace } from '../runtime/ports.ts';
+import type { EmitMetric } from '../src/model/activity/metrics.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
-import type { EmitMetric } from '../src/model/metrics.ts';
 import type { ShardTree } from '../src/requests/calls/cluster.ts';
 
 export type ShardStatusRequest =

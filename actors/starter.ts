@@ -5,7 +5,7 @@
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import { MIRROR_DOCUMENTS } from '../src/model/mirror/link.ts';
-import { undoEntries } from '../src/model/undo.ts';
+import { undoEntries } from '../src/model/operations/undo.ts';
 import { actorsInUse } from './delivery/in-use.ts';
 import type { WithMetadata } from './messaging/leaders.ts';
 import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';

@@ -6,7 +6,7 @@
 
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { TopicDefaults } from '../src/core/catalog/decide.ts';
-import { lifetimeOf, type UndoEntry, undoEntries } from '../src/model/undo.ts';
+import { lifetimeOf, type UndoEntry, undoEntries } from '../src/model/operations/undo.ts';
 import { askCatalog } from './messaging/ask-catalog.ts';
 import type { Continuation } from './messaging/continuation.ts';
 import type { WithMetadata } from './messaging/leaders.ts';

@@ -3,8 +3,8 @@
  * messages. A handler that throws crashes its actor: the kernel frees its resources and applies its supervision policy.
  */
 
+import type { EmitMetric } from '../src/model/activity/metrics.ts';
 import type { NodeId, ShardId } from '../src/model/ids.ts';
-import type { EmitMetric } from '../src/model/metrics.ts';
 import type { Asker } from './ask.ts';
 import type { BrokerTime } from './broker-time.ts';
 import type { Address, ArenaRef, Down, Message, Sent } from './message.ts';

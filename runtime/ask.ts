@@ -6,8 +6,8 @@
  * Once an actor has asked, every message on its reply lane with a positive `request` is taken for such a reply.
  */
 
+import type { HeapBudget } from '../src/model/budgets/heap-account.ts';
 import { type Fault, fault, MOVED } from '../src/model/faults.ts';
-import type { HeapBudget } from '../src/model/heap-account.ts';
 import type { Address, Down, Message } from './message.ts';
 
 /** Carries the correlation number shared by a request and its reply. */

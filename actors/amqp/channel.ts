@@ -1,12 +1,9 @@
 /** One AMQP channel: its delivery tags, consumers, confirms and transaction. Queues and exchanges are the coordinators'. */
 
+import { assert } from '../../src/base/assert.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ChannelDetails } from '../../src/model/amqp/reports.ts';
-import { assert } from '../../src/model/assert.ts';
 import { contentBytes } from '../../src/model/message.ts';
-import { isPayload } from '../../src/model/payload.ts';
-import { PROPERTY, textHeader } from '../../src/model/properties.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
 import { TTL_MS_MAX } from '../../src/protocols/amqp/arguments.ts';
 import { IncomingMessage } from '../../src/protocols/amqp/content.ts';
 import {
@@ -22,6 +19,9 @@ import type { ClientTraits } from '../../src/protocols/amqp/handshake.ts';
 import type { Method, MethodName } from '../../src/protocols/amqp/methods.ts';
 import { HEADER } from '../../src/protocols/amqp/properties.ts';
 import { EMPTY, type Reader, shortText } from '../../src/protocols/amqp/wire.ts';
+import { isPayload } from '../../src/records/payload.ts';
+import { PROPERTY, textHeader } from '../../src/records/properties.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { ChannelLinks } from './channel-links.ts';
 import { Confirms } from './confirms.ts';

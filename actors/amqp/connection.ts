@@ -5,15 +5,15 @@
  */
 
 import type { Down, Message } from '../../runtime/actor.ts';
-import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { readInt16, readUint32 } from '../../src/base/bytes.ts';
+import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access/access.ts';
 import type { Cause } from '../../src/model/activity/refusals.ts';
 import { AMQP_DOCUMENTS } from '../../src/model/amqp/management.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { ConnectionDetails } from '../../src/model/amqp/reports.ts';
 import { findVhost } from '../../src/model/amqp/vhosts.ts';
-import { readInt16, readUint32 } from '../../src/model/bytes.ts';
+import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import type { Result } from '../../src/model/faults.ts';
-import { RequestMemory } from '../../src/model/request-memory.ts';
 import { AmqpError, causeOf, type Reason, reason, reasonOf, shortened } from '../../src/protocols/amqp/errors.ts';
 import {
   decodeMethod,

@@ -1,10 +1,10 @@
 /** The messages between an AMQP connection and the queue coordinators of its virtual host. */
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
 import { type Reason, reason } from '../../src/protocols/amqp/errors.ts';
 import type { Method } from '../../src/protocols/amqp/methods.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 
 export const AMQP_EXTENSION = 'amqp';
 /** The pseudo-queue of direct reply-to, and the prefix of the queues behind it. */

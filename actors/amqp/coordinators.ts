@@ -2,7 +2,7 @@
 import type { Down } from '../../runtime/actor.ts';
 import { partitionOfShard } from '../../src/core/delivery/order.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Answer, SessionCommand } from './contract.ts';
 import { CoordinatorLink, type LinkOwner } from './coordinator-link.ts';

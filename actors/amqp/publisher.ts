@@ -3,7 +3,7 @@
  * to the primary, which has their consumers. One batch is in flight, and later messages form the next.
  */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Reason } from '../../src/protocols/amqp/errors.ts';
 import { EMPTY } from '../../src/protocols/amqp/wire.ts';

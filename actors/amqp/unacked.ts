@@ -1,5 +1,5 @@
 /** A channel's delivery tags, and the queue positions that they stand for. */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { AmqpError } from '../../src/protocols/amqp/errors.ts';
 import type { DeliveryOrigin } from './contract.ts';
 

@@ -5,16 +5,16 @@
  */
 
 import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { admit } from '../../src/core/delivery/admission.ts';
 import type { RecordCache } from '../../src/core/delivery/record-cache.ts';
-import type { Authorizer } from '../../src/model/access.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { Authorizer } from '../../src/model/access/access.ts';
+import { BROKER_ORIGIN } from '../../src/model/components/plugins.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../src/model/message.ts';
-import { BROKER_ORIGIN } from '../../src/model/plugins.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { SharedReads } from '../delivery/shared-reads.ts';
 import { gather } from '../messaging/gather.ts';

@@ -1,9 +1,9 @@
 /** The messages of a shard's batcher. */
 
 import type { Address } from '../../runtime/actor.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 
 /** For each message, why its publisher may no longer write it. */
 export type Denials = readonly (Fault | null)[];

@@ -1,10 +1,11 @@
 /** Hands a published message with `deliverAt` to its scheduler. */
+
+import type { Crc32c } from '../../src/base/crc.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import { formatHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
+import { formatHandle, type ScheduleHandle } from '../../src/model/queues/schedule.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { type BrokerClient, RETRY_MS } from '../delivery/broker-client.ts';
 import { leaderAddress } from '../messaging/leaders.ts';

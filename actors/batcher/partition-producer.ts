@@ -4,13 +4,11 @@
  */
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
+import { assert } from '../../src/base/assert.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { countFitting } from '../../src/core/delivery/admission.ts';
 import { topicSequenceOf } from '../../src/core/delivery/order.ts';
 import { FreeSpace } from '../../src/core/log/free-space.ts';
-import { assert } from '../../src/model/assert.ts';
-import { BATCH_HEADER_BYTES, headerOf, SEQUENCE_MAX } from '../../src/model/batch.ts';
-import { BatchBuilder, recordBytes } from '../../src/model/batch-builder.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import {
   id,
@@ -23,8 +21,10 @@ import {
 } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { MessageContent } from '../../src/model/message.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
-import { TOPIC_DEFAULTS } from '../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES, headerOf, SEQUENCE_MAX } from '../../src/records/batch.ts';
+import { BatchBuilder, recordBytes } from '../../src/records/batch-builder.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 import type { ProduceReply } from '../../src/requests/calls/produce.ts';
 import type { RefusedReply } from '../../src/requests/request.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';

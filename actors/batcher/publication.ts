@@ -1,7 +1,7 @@
 /** One `publish` request, until each of its messages has an outcome. */
 
 import type { Address } from '../../runtime/actor.ts';
-import type { Authorizer } from '../../src/model/access.ts';
+import type { Authorizer } from '../../src/model/access/access.ts';
 import type { PublishOutcome } from '../../src/model/message.ts';
 import type { BatcherRequest, Denials } from './contract.ts';
 

@@ -8,17 +8,17 @@ import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
 import type { RetentionFacts } from '../../src/core/catalog/shortened-retention.ts';
 import type { TopicUndoStep } from '../../src/core/catalog/topic-undo.ts';
 import type { UndoStep } from '../../src/core/catalog/undo.ts';
-import type { Allowance } from '../../src/model/access.ts';
-import type { RestoredTopic } from '../../src/model/backup.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
+import type { Quota, QuotaChange, QuotaKind } from '../../src/model/budgets/quota.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ProducerEpoch, ProducerId, TopicId } from '../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
-import type { Quota, QuotaChange, QuotaKind } from '../../src/model/quota.ts';
-import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
-import type { Topic, TopicSettings } from '../../src/model/topic.ts';
-import type { AlteredDefaults, DefaultsChange } from '../../src/model/topic-defaults.ts';
+import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts';
+import type { RestoredTopic } from '../../src/model/operations/backup.ts';
+import type { Topic, TopicSettings } from '../../src/model/topics/topic.ts';
+import type { AlteredDefaults, DefaultsChange } from '../../src/model/topics/topic-defaults.ts';
 
 type TopicRequest<Type> = Extract<CatalogChange, { readonly type: Type }> & {
   readonly request: number;

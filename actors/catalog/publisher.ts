@@ -5,7 +5,7 @@
 
 import type { Address, Context } from '../../runtime/actor.ts';
 import { SharedMetadata, type SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { CatalogPush } from './contract.ts';
 

@@ -1,6 +1,7 @@
 /** Evaluates catalog requests. The standalone catalog and the cluster's controller share this logic. */
 
 import type { Context } from '../../runtime/actor.ts';
+import { unreachable } from '../../src/base/assert.ts';
 import { checkAppChange } from '../../src/core/catalog/apps.ts';
 import type { Catalog } from '../../src/core/catalog/catalog.ts';
 import {
@@ -21,13 +22,12 @@ import { withRetention } from '../../src/core/catalog/shortened-retention.ts';
 import { withTopicDocuments } from '../../src/core/catalog/topic-documents.ts';
 import { decideTopicUndo } from '../../src/core/catalog/topic-undo.ts';
 import { decideUndoStep } from '../../src/core/catalog/undo.ts';
-import { unreachable } from '../../src/model/assert.ts';
-import { restoreRefusal } from '../../src/model/backup.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { HeapRoom } from '../../src/model/metadata/heap-size.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import { UNDO_DOCUMENTS } from '../../src/model/undo.ts';
+import { restoreRefusal } from '../../src/model/operations/backup.ts';
+import { UNDO_DOCUMENTS } from '../../src/model/operations/undo.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { CatalogRequest, CatalogResponse } from './contract.ts';
 import type { Publisher } from './publisher.ts';
 

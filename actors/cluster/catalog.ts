@@ -23,7 +23,7 @@ import { BLOCK_BYTES, MIB } from '../../src/model/limits.ts';
 import type { ClusterInfo, ClusterRecord } from '../../src/model/metadata/cluster.ts';
 import type { NodeCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { isDisabling } from '../../src/model/metadata/health.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { CatalogInit } from '../catalog/catalog.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress, type QuorumStatus } from '../catalog/contract.ts';
 import { Publisher } from '../catalog/publisher.ts';

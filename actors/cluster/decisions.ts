@@ -8,14 +8,14 @@ import { replaceRetiredNodes } from '../../src/core/catalog/cluster/reconciler.t
 import type { TopicDefaults } from '../../src/core/catalog/decide.ts';
 import { checkMetadataRoom, makeRoom } from '../../src/core/catalog/metadata-room.ts';
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
-import type { Allowance } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
+import type { HeapAccount, HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
-import type { HeapAccount, HeapBudget } from '../../src/model/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { type HeapRoom, leastRoom } from '../../src/model/metadata/heap-size.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import { applyDefaults } from '../../src/model/topic-defaults.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { applyDefaults } from '../../src/model/topics/topic-defaults.ts';
 import { type Decision, decideMutation, type Mutation } from '../catalog/requests.ts';
 
 /** The budget counts the refusal only if giving up kept topics does not help. */

@@ -6,15 +6,15 @@
  */
 import type { Actor, Address, Context, Down, Drain, PeerStatus, PeersChanged } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import { FatalError } from '../../src/base/assert.ts';
 import { isSetAsideName, SET_ASIDE_FOLDER } from '../../src/core/log/format/set-aside.ts';
-import { FatalError } from '../../src/model/assert.ts';
-import type { HeapAccount } from '../../src/model/heap-account.ts';
+import type { HeapAccount } from '../../src/model/budgets/heap-account.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterNode } from '../../src/model/metadata/cluster.ts';
 import { addressProblem } from '../../src/model/metadata/endpoints.ts';
 import { type Impairment, isDisabling, OUTAGE_CAUSES, OUTAGES, type Outage } from '../../src/model/metadata/health.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import type { StorageInit } from '../journal/contract.ts';

@@ -4,6 +4,7 @@
  */
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import { assert } from '../../src/base/assert.ts';
 import { mayBeTorn, NO_MARK } from '../../src/core/log/format/marks.ts';
 import {
   decodeIdentity,
@@ -15,7 +16,6 @@ import {
   type StoredWrite,
 } from '../../src/core/raft/file-format.ts';
 import type { RaftWrite } from '../../src/core/raft/messages.ts';
-import { assert } from '../../src/model/assert.ts';
 import { CATALOG_PARTITION } from '../../src/model/ids.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import { MarkWriter, PendingMarks, readMark } from '../partition/replication/marks.ts';

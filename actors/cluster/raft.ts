@@ -5,11 +5,11 @@
  */
 import type { Actor, Context, Drain, PeersChanged, Timer } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
+import { FatalError, unreachable } from '../../src/base/assert.ts';
 import { nodeOfServer, serverIdOf } from '../../src/core/catalog/cluster/voters.ts';
 import { RaftLog } from '../../src/core/raft/log.ts';
 import type { RaftMessage, RaftWrite, ServerId } from '../../src/core/raft/messages.ts';
 import { Raft } from '../../src/core/raft/raft.ts';
-import { FatalError, unreachable } from '../../src/model/assert.ts';
 import { wentBack } from '../../src/model/metadata/cluster.ts';
 import { catalogAddress } from '../catalog/contract.ts';
 import type { Continuation } from '../messaging/continuation.ts';

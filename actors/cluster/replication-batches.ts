@@ -1,7 +1,7 @@
 /** The messages that carry the appends or the acknowledgements of many partitions from one shard to another node's. */
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
+import { copyBytes } from '../../src/base/copy.ts';
 import type { Payload, Replicate, Replicated } from '../../src/core/replication/protocol.ts';
-import { copyBytes } from '../../src/model/copy.ts';
 import type { NodeId, PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { PeerMessage } from '../partition/replication/contract.ts';

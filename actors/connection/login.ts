@@ -1,6 +1,6 @@
 /** The login of a request-response connection. Every request passes through here before it is executed. The produce stage checks the rights of a produce request. */
 import type { Context } from '../../runtime/actor.ts';
-import type { Action, Origin, Principal, Resource, SaslMechanism } from '../../src/model/access.ts';
+import type { Action, Origin, Principal, Resource, SaslMechanism } from '../../src/model/access/access.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type AccessReply, isAccessRequest } from '../../src/requests/calls/access.ts';

@@ -8,12 +8,12 @@
  */
 
 import type { ArenaRef, Context } from '../../runtime/actor.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
 import type { UseProtocol } from '../../src/model/activity/use.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ProduceCall, ProtocolSession } from '../../src/protocols/session.ts';
 import { type ProduceReply, producedBytes } from '../../src/requests/calls/produce.ts';
 import type { ControlRequest } from '../../src/requests/request.ts';

@@ -6,9 +6,10 @@
 
 import type { Actor, Address, ArenaRef, Context, Drain, Message, Timer } from '../../runtime/actor.ts';
 import type { DiskError, Socket } from '../../runtime/ports.ts';
-import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access/access.ts';
 import { ClientTraffic } from '../../src/model/activity/client-traffic.ts';
-import { findApp } from '../../src/model/app.ts';
+import { findApp } from '../../src/model/budgets/app.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import {
   FRAME_MS_MAX,
@@ -21,7 +22,6 @@ import {
 } from '../../src/model/limits.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { OUTAGES } from '../../src/model/metadata/health.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type { ControlRequest } from '../../src/requests/request.ts';
 import type { BatcherResponse } from '../batcher/contract.ts';
 import { CONNECTION_BYTES } from '../connection-costs.ts';

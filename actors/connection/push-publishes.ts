@@ -4,9 +4,9 @@
  */
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 import { type BatcherRequest, type BatcherResponse, batcherAddress, type PublishGuard } from '../batcher/contract.ts';
 import { INTERCEPT_MS_MAX } from '../plugins/contract.ts';
 import { RESPONSE_MS_MAX } from '../requests/request-context.ts';

@@ -5,7 +5,7 @@
  */
 import type { Socket, SocketHandlers } from '../../runtime/ports.ts';
 import { KIB, PROGRESS_BYTES_MIN } from '../../src/model/limits.ts';
-import { allocate, copyOf } from '../../src/model/payload.ts';
+import { allocate, copyOf } from '../../src/records/payload.ts';
 import type { FrameBudget, PartialFrame } from './frame-budget.ts';
 
 export interface Framing {

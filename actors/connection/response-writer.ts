@@ -6,9 +6,9 @@
 
 import type { ArenaRef } from '../../runtime/actor.ts';
 import type { Socket } from '../../runtime/ports.ts';
-import { join } from '../../src/model/copy.ts';
+import { join } from '../../src/base/copy.ts';
 import { KIB, PROGRESS_BYTES_MIN, WRITE_BYTES_MAX } from '../../src/model/limits.ts';
-import { pinsMore, unpinned } from '../../src/model/payload.ts';
+import { pinsMore, unpinned } from '../../src/records/payload.ts';
 
 interface Piece {
   readonly view: Uint8Array;

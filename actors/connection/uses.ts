@@ -4,7 +4,7 @@ import { HTTP_CLIENT_ID, type UseProtocol } from '../../src/model/activity/use.t
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { LISTENERS } from '../../src/model/listeners.ts';
-import type { QueueRef } from '../../src/model/queue.ts';
+import type { QueueRef } from '../../src/model/queues/queue.ts';
 import type { ReceivedPart } from '../../src/requests/calls/named-queues.ts';
 import { type ControlRequest, type Reply, rulesOf } from '../../src/requests/request.ts';
 import { recordsIn } from '../requests/traffic.ts';

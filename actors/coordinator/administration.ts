@@ -1,6 +1,7 @@
 /** The coordinator's admin requests: list, describe, configure and delete groups, and reset their offsets. */
 
 import type { Context } from '../../runtime/actor.ts';
+import { unreachable } from '../../src/base/assert.ts';
 import { summaries } from '../../src/core/group/describe.ts';
 import { Group } from '../../src/core/group/group.ts';
 import { inspect } from '../../src/core/group/inspect.ts';
@@ -8,12 +9,11 @@ import { emptyGroup } from '../../src/core/group/offsets/offsets.ts';
 import { offsetBytes } from '../../src/core/group/offsets/pending.ts';
 import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
 import { alterSettings } from '../../src/core/group/settings.ts';
-import { unreachable } from '../../src/model/assert.ts';
-import { componentsOf } from '../../src/model/components.ts';
+import { componentsOf } from '../../src/model/components/components.ts';
+import { resetMetadata } from '../../src/model/components/ownership.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
-import type { GroupTime } from '../../src/model/group-settings.ts';
+import type { GroupTime } from '../../src/model/groups/group-settings.ts';
 import { mirrorNamed } from '../../src/model/mirror/documents.ts';
-import { resetMetadata } from '../../src/model/ownership.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { groupBacklogs } from './backlogs.ts';
 import type { GroupLog } from './log.ts';

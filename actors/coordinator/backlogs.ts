@@ -2,9 +2,14 @@
 import type { Group } from '../../src/core/group/group.ts';
 import type { Groups, Topics } from '../../src/core/group/groups.ts';
 import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
-import { type Components, consumesTopic } from '../../src/model/components.ts';
-import { type BacklogQuery, type Backlogs, type Dependent, foldDependents } from '../../src/model/dependents.ts';
+import { type Components, consumesTopic } from '../../src/model/components/components.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
+import {
+  type BacklogQuery,
+  type Backlogs,
+  type Dependent,
+  foldDependents,
+} from '../../src/model/operations/dependents.ts';
 
 /** A partition without a committed offset counts as unconsumed, if the group reads its topic. */
 export function groupBacklogs(groups: Groups, known: Topics, components: Components, query: BacklogQuery): Backlogs {

@@ -4,11 +4,11 @@
  */
 
 import type { Context } from '../../runtime/actor.ts';
+import { assert, unreachable } from '../../src/base/assert.ts';
 import type { Effect } from '../../src/core/group/classic/member.ts';
 import { CONSUMER } from '../../src/core/group/classic/member.ts';
 import { join, keepAlive, leave, sync } from '../../src/core/group/classic/requests.ts';
 import { type ClientInfo, refreshGroup } from '../../src/core/group/consumer/heartbeat.ts';
-import { assert, unreachable } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { freshUuid } from '../uuid.ts';

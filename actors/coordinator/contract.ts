@@ -1,7 +1,7 @@
 /** Requests and responses of the group coordinator actor. */
 
 import type { Address } from '../../runtime/actor.ts';
-import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId } from '../../src/model/ids.ts';
 import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/requests/calls/groups.ts';

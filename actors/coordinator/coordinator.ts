@@ -6,8 +6,8 @@
  */
 
 import type { Actor, Address, Context, Drain } from '../../runtime/actor.ts';
+import { unreachable } from '../../src/base/assert.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../src/core/group/record.ts';
-import { unreachable } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';

@@ -4,6 +4,8 @@
  */
 
 import type { Address, Context } from '../../runtime/actor.ts';
+import { unreachable } from '../../src/base/assert.ts';
+import { takeNext } from '../../src/base/take-next.ts';
 import {
   type ClientInfo,
   expel,
@@ -35,17 +37,15 @@ import {
 } from '../../src/core/group/offsets/offsets.ts';
 import { type PartitionKey, partitionOf, topicOf } from '../../src/core/group/partition-sets.ts';
 import type { GroupRecord } from '../../src/core/group/record.ts';
-import type { Allowance } from '../../src/model/access.ts';
-import { unreachable } from '../../src/model/assert.ts';
-import { componentsOf } from '../../src/model/components.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
+import { componentsOf } from '../../src/model/components/components.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import type { GroupBounds } from '../../src/model/group-settings.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
+import type { GroupBounds } from '../../src/model/groups/group-settings.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { isRestoreId } from '../../src/model/mirror/link.ts';
-import { takeNext } from '../../src/model/take-next.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';

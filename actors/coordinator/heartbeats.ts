@@ -9,7 +9,7 @@ import { heartbeatMsOf } from '../../src/core/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/core/group/group.ts';
 import type { Groups } from '../../src/core/group/groups.ts';
 import { fromTopicPartitions, toTopicPartitions } from '../../src/core/group/partition-sets.ts';
-import { groupLimitsOf, type MemberLimits } from '../../src/model/group-limits.ts';
+import { groupLimitsOf, type MemberLimits } from '../../src/model/groups/group-limits.ts';
 import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Incoming } from './parts.ts';

@@ -3,11 +3,11 @@
  * from the first read until the readers have been away for a while.
  */
 import type { Address, Context } from '../../runtime/actor.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { OffsetsFeed, offsetAt } from '../../src/core/group/offsets/feed.ts';
 import { readFeed } from '../../src/core/group/offsets/feed-records.ts';
 import type { GroupRecord } from '../../src/core/group/record.ts';
-import type { Authorizer } from '../../src/model/access.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { Authorizer } from '../../src/model/access/access.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset } from '../../src/model/ids.ts';
 import type { PartitionResponse } from '../partition/contract.ts';

@@ -2,7 +2,7 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Groups } from '../../src/core/group/groups.ts';
-import type { Allowance } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { GroupTopics } from './topics.ts';
 

@@ -11,7 +11,7 @@ import {
 } from '../../src/core/group/describe.ts';
 import type { Group } from '../../src/core/group/group.ts';
 import { fromTopicPartitions, type PartitionKey, partitionKey } from '../../src/core/group/partition-sets.ts';
-import type { Lag } from '../../src/model/group.ts';
+import type { Lag } from '../../src/model/groups/group.ts';
 import { id } from '../../src/model/ids.ts';
 import { isStateTopic } from '../../src/model/mirror/link.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';

@@ -3,7 +3,7 @@ import type { ClientInfo } from '../../src/core/group/consumer/heartbeat.ts';
 import { assignmentOf, ShareGroups } from '../../src/core/group/share-groups.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { definitionOf, SHARE_DEFAULTS } from '../../src/model/named-queue.ts';
+import { definitionOf, SHARE_DEFAULTS } from '../../src/model/queues/named-queue.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { CoordinatorState } from './parts.ts';
 

@@ -1,10 +1,10 @@
 /** The coordinator's topic index, extended with partition ids and storage settings. */
 
 import { type KnownTopic, Topics } from '../../src/core/group/groups.ts';
-import type { Authorizer, Principal } from '../../src/model/access.ts';
+import type { Authorizer, Principal } from '../../src/model/access/access.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
-import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 
 /** A group can consume it by name, but no pattern matches it. */
 const OFFSETS: KnownTopic = {

@@ -2,12 +2,12 @@
 
 import type { Address, Context, Message, Timer } from '../../runtime/actor.ts';
 import type { Answer, Refused, Unnumbered } from '../../runtime/ask.ts';
-import { copyBytes } from '../../src/model/copy.ts';
+import { copyBytes } from '../../src/base/copy.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { fault, ok, type Result } from '../../src/model/faults.ts';
 import { type Epoch, id, type PartitionId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 import {
   type BatcherRequest,
   type BatcherResponse,

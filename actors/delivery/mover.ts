@@ -6,6 +6,8 @@
  * because the batch's fsync covers both.
  */
 
+import { assert } from '../../src/base/assert.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { admit, countFitting } from '../../src/core/delivery/admission.ts';
 import {
   catchUp,
@@ -16,22 +18,20 @@ import {
   pendingBytesOf,
 } from '../../src/core/delivery/move.ts';
 import { needsSequencer } from '../../src/core/delivery/order.ts';
-import { absorbedPartition } from '../../src/model/absorption.ts';
-import { assert } from '../../src/model/assert.ts';
-import { BATCH_HEADER_BYTES, readBaseSequence, readRecordCount } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { stampTime } from '../../src/model/batch-policy.ts';
-import { brokerProducerId } from '../../src/model/broker-producer.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import { ROUTE_HEADER } from '../../src/model/components/plugins.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import { BRIEF_FLUSH_MS, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import type { NewMessage, RecordLocation } from '../../src/model/message.ts';
-import { ROUTE_HEADER } from '../../src/model/plugins.ts';
-import { textHeader } from '../../src/model/properties.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import { flushIntervalOf } from '../../src/model/topic.ts';
+import { absorbedPartition } from '../../src/model/operations/absorption.ts';
+import { brokerProducerId } from '../../src/model/topics/broker-producer.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { flushIntervalOf } from '../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES, readBaseSequence, readRecordCount } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { stampTime } from '../../src/records/batch-policy.ts';
+import { textHeader } from '../../src/records/properties.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { DEFERRED } from '../state/proposals.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';

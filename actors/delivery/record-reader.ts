@@ -26,8 +26,8 @@ import {
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { hasBatch, type RecordLocation, type StoredMessage, type TopicSequence } from '../../src/model/message.ts';
-import { isOrdered } from '../../src/model/ordered-topics.ts';
-import { copyOf } from '../../src/model/payload.ts';
+import { isOrdered } from '../../src/model/topics/ordered-topics.ts';
+import { copyOf } from '../../src/records/payload.ts';
 import { resume } from '../messaging/continuation.ts';
 import { CREDIT_BYTES } from '../messaging/credit.ts';
 import { type BrokerClient, type PartitionReply, RETRY_MS } from './broker-client.ts';

@@ -7,7 +7,7 @@
 import { needsSequencer, topicSequenceHeader } from '../../src/core/delivery/order.ts';
 import type { PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { TopicSequence } from '../../src/model/message.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 import { type BrokerClient, type Confirmation, RETRY_MS } from './broker-client.ts';
 
 export class SequencerClient {

@@ -1,13 +1,13 @@
 /** Finds the coordinators that may have unfinished work in a partition, and the work that none of them knows of. */
 import type { Address } from '../../runtime/actor.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
-import { componentsOf, DISABLED_PLUGINS } from '../../src/model/components.ts';
-import { deadLettersIn, type Holder } from '../../src/model/holders.ts';
+import { componentsOf, DISABLED_PLUGINS } from '../../src/model/components/components.ts';
+import { routesNamespaceOf } from '../../src/model/components/plugins.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
-import { routesNamespaceOf } from '../../src/model/plugins.ts';
-import { type TopicSettings, type WaitsFor, waitsFor } from '../../src/model/topic.ts';
+import { deadLettersIn, type Holder } from '../../src/model/topics/holders.ts';
+import { type TopicSettings, type WaitsFor, waitsFor } from '../../src/model/topics/topic.ts';
 import { coordinatorAddress } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';

@@ -1,6 +1,7 @@
 /** The messages that the journal actor accepts and sends. `→` names the reply. */
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import type { UnindexedBudget } from '../../src/core/log/budgets.ts';
 import type { Extent } from '../../src/core/log/format/pack.ts';
 import type { Store } from '../../src/core/log/journal/effect.ts';
@@ -9,11 +10,10 @@ import type { FlushPace } from '../../src/core/log/partition/flush-pace.ts';
 import type { TailBatch } from '../../src/core/log/partition/replay.ts';
 import type { PartitionMemory } from '../../src/core/log/partition-memory.ts';
 import type { ShardProducers } from '../../src/core/log/producers/shard-producers.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, Offset, PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { RemotePort } from '../../src/model/remote.ts';
+import type { RemotePort } from '../../src/model/topics/remote.ts';
 import type { PendingAppendBudget } from '../partition/held-requests.ts';
 import type { CompactionLock } from '../partition/maintenance/compaction-lock.ts';
 import type { PageCachePolicy } from '../partition/read/page-cache-policy.ts';

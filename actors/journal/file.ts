@@ -5,9 +5,9 @@
 
 import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import { assert } from '../../src/base/assert.ts';
 import { JOURNAL_FOLDER } from '../../src/core/log/format/paths.ts';
 import type { Ending, Preparation } from '../../src/core/log/journal/files.ts';
-import { assert } from '../../src/model/assert.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../messaging/continuation.ts';
 import { removeFile } from './removal.ts';

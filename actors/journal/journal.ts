@@ -6,12 +6,12 @@
 
 import type { Actor, Address, Context, Down, Drain } from '../../runtime/actor.ts';
 import type { DiskError } from '../../runtime/ports.ts';
+import { unreachable } from '../../src/base/assert.ts';
 import { JOURNAL_FOLDER, parsePackName } from '../../src/core/log/format/paths.ts';
 import type { JournalEffect, JournalError } from '../../src/core/log/journal/effect.ts';
 import { GROUPS_IN_FLIGHT } from '../../src/core/log/journal/groups-in-flight.ts';
 import { GROUP_BYTES_MAX, Journal } from '../../src/core/log/journal/journal.ts';
 import { partitionsIn } from '../../src/core/log/journal/pack-set.ts';
-import { unreachable } from '../../src/model/assert.ts';
 import { fault } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';

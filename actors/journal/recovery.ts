@@ -3,13 +3,13 @@
  * windows, and the next window is read once every partition has consumed the current one.
  */
 import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { parseJournalName } from '../../src/core/log/format/paths.ts';
 import type { Holding } from '../../src/core/log/journal/files.ts';
 import type { Journal } from '../../src/core/log/journal/journal.ts';
 import { FileScan, type FoundGroup } from '../../src/core/log/journal/scan.ts';
 import { CHUNK_BYTES_FIRST } from '../../src/core/log/partition/partition-log.ts';
 import type { TailBatch } from '../../src/core/log/partition/replay.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { type JournalResponse, journalClient } from './contract.ts';

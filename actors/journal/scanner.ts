@@ -1,6 +1,7 @@
 /** Reads journal files one window at a time, both at startup and to replay them to a restarted partition. */
 import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../runtime/ports.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { JOURNAL_FOLDER } from '../../src/core/log/format/paths.ts';
 import {
   type FileReport,
@@ -11,7 +12,6 @@ import {
   WINDOW_BYTES,
   WINDOW_BYTES_MIN,
 } from '../../src/core/log/journal/scan.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 
 /** Receives the write groups of one window. Calling `next` releases the window; `next(false)` also ends the scan. */

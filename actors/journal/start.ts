@@ -5,6 +5,8 @@
 
 import type { Context } from '../../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskFile } from '../../runtime/ports.ts';
+import { groupBy } from '../../src/base/collections.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../src/core/log/format/paths.ts';
 import {
   classifyFiles,
@@ -12,8 +14,6 @@ import {
   type FileReport,
   writtenSinceLoss,
 } from '../../src/core/log/journal/scan.ts';
-import { groupBy } from '../../src/model/collections.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { rewrite } from '../rewrite.ts';

@@ -1,9 +1,9 @@
 /** Counts the connections of one listener against the shares of their users, from the login until they have closed. */
 import type { Address } from '../../runtime/actor.ts';
-import type { Authorizer, Principal } from '../../src/model/access.ts';
+import type { Authorizer, Principal } from '../../src/model/access/access.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
+import { Usage } from '../../src/model/budgets/usage.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
-import { Usage } from '../../src/model/usage.ts';
 import { CONNECTION_BYTES } from '../connection-costs.ts';
 
 export class ConnectionShares {

@@ -1,8 +1,8 @@
 /** Creates Kafka protocol sessions. Loaded lazily, because it imports about a third of a shard's code. */
 
+import { type HostPort, parseHostPort } from '../../src/base/host-port.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
-import { type HostPort, parseHostPort } from '../../src/model/host-port.ts';
 import { FRAME_BYTES_MAX, FRAME_OVERHEAD_BYTES } from '../../src/model/limits.ts';
 import { sharesAddress } from '../../src/model/metadata/endpoints.ts';
 import { KafkaSession } from '../../src/protocols/kafka/session.ts';

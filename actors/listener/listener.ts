@@ -6,15 +6,15 @@
 
 import type { Actor, Context, Down, Drain } from '../../runtime/actor.ts';
 import type { Listening, ListenOptions, Socket } from '../../runtime/ports.ts';
+import { assert } from '../../src/base/assert.ts';
+import type { HostPort } from '../../src/base/host-port.ts';
 import type { TopicDefaults } from '../../src/core/catalog/decide.ts';
-import { assert } from '../../src/model/assert.ts';
+import type { EmitMetric } from '../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import type { GroupBounds } from '../../src/model/group-settings.ts';
-import type { HostPort } from '../../src/model/host-port.ts';
+import type { GroupBounds } from '../../src/model/groups/group-settings.ts';
 import type { Epoch } from '../../src/model/ids.ts';
 import { OPERATOR_CONNECTIONS_MAX } from '../../src/model/limits.ts';
 import type { ListenerName } from '../../src/model/listeners.ts';
-import type { EmitMetric } from '../../src/model/metrics.ts';
 import type { FieldsCodec } from '../../src/protocols/native/frame.ts';
 import type { ProtocolSession } from '../../src/protocols/session.ts';
 import type { ConnectionInit } from '../connection/connection.ts';

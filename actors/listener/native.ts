@@ -7,7 +7,7 @@ import {
   REQUESTS_IN_FLIGHT_MAX,
   WAIT_MS_MAX,
 } from '../../src/model/limits.ts';
-import { INDEXED_START } from '../../src/model/named-queue.ts';
+import { INDEXED_START } from '../../src/model/queues/named-queue.ts';
 import {
   CONFIRMED_JOBS,
   DELAYED_JOBS,

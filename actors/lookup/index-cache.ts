@@ -10,7 +10,7 @@
 import type { KeyEntries } from '../../src/core/log/search/key-entries.ts';
 import { chainFrom, type KeyRun, runName } from '../../src/core/log/search/key-run.ts';
 import { KeyTable } from '../../src/core/log/search/key-table.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { Task } from '../messaging/task.ts';
 import type { LogBounds } from '../partition/contract.ts';

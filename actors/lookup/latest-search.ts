@@ -1,11 +1,11 @@
 /** Finds the last or first message with each of many ids. It hashes what the index does not cover, and then reads only the hits. */
 
 import { MATCHED_BYTES_MAX, type Match } from '../../src/core/log/search/search-batches.ts';
-import { readBaseOffset } from '../../src/model/batch.ts';
-import { hashKey } from '../../src/model/key-hash.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
-import { headerText, PROPERTY } from '../../src/model/properties.ts';
+import { readBaseOffset } from '../../src/records/batch.ts';
+import { hashKey } from '../../src/records/key-hash.ts';
+import { headerText, PROPERTY } from '../../src/records/properties.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import { beginAfter, findHits, type Hits } from './hits.ts';

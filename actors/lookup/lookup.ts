@@ -5,7 +5,7 @@
  */
 
 import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';

@@ -1,8 +1,8 @@
 /** Lists the offsets that markers take, or the empty batches that a mirror stores in their place. */
 
 import { isMarker, MARKER_KEY } from '../../src/core/log/search/key-entries.ts';
-import { readBaseOffset } from '../../src/model/batch.ts';
 import { id } from '../../src/model/ids.ts';
+import { readBaseOffset } from '../../src/records/batch.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import { findHits, type Hits } from './hits.ts';

@@ -1,5 +1,6 @@
 /** Looks up hashes in one run of a key index. */
 
+import type { Crc32c } from '../../src/base/crc.ts';
 import { ANY_KEY } from '../../src/core/log/search/key-entries.ts';
 import {
   type ByteRange,
@@ -9,7 +10,6 @@ import {
   runName,
   slotRange,
 } from '../../src/core/log/search/key-run.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Task } from '../messaging/task.ts';
 import type { CachedIndex, CachedRun, IndexCache } from './index-cache.ts';

@@ -1,11 +1,11 @@
 /** Serves one `findMessages` request. The index only selects the records to read; what it does not cover is scanned. */
 
+import { partitionPoint } from '../../src/base/collections.ts';
 import { ANY_KEY } from '../../src/core/log/search/key-entries.ts';
 import { MATCHED_BYTES_MAX, type Match } from '../../src/core/log/search/search-batches.ts';
-import { partitionPoint } from '../../src/model/collections.ts';
 import { id, type Offset, type Timestamp } from '../../src/model/ids.ts';
-import { hashKey } from '../../src/model/key-hash.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
+import { hashKey } from '../../src/records/key-hash.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import type { LogBounds } from '../partition/contract.ts';

@@ -4,9 +4,9 @@
  * this work makes progress even while other clients keep the quota exhausted.
  */
 import type { Context } from '../../runtime/actor.ts';
+import { type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../../src/model/budgets/quota.ts';
 import { throttleOf } from '../../src/model/metadata/quotas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../../src/model/quota.ts';
 import { type CatalogRequest, type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 
 const RESPONSE_MS_MAX = 30_000;

@@ -12,7 +12,7 @@ import {
   sourceOf,
 } from '../../src/model/metadata/schemas.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { type Layout, type LayoutOf, schemaIdOf } from '../../src/model/values/layout.ts';
+import { type Layout, type LayoutOf, schemaIdOf } from '../../src/records/values/layout.ts';
 import { type Continuation, resume } from './continuation.ts';
 
 /** What loading needs from its actor. */

@@ -1,9 +1,9 @@
 /** An actor's synchronous view of all topics, kept current by the shard's metadata cache. */
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
-import type { Allowance } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
-import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../src/model/topics/topic.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { askCatalog, type CatalogCall } from './ask-catalog.ts';
 

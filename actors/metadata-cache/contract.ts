@@ -1,12 +1,12 @@
 /** Requests, responses and notifications of a shard's metadata cache. */
 
 import type { Address } from '../../runtime/actor.ts';
-import type { Allowance } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
 import type { Impairment, Outage } from '../../src/model/metadata/health.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 
 export type MetadataRequest =

@@ -4,7 +4,7 @@
  */
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { FIRST_USER_PARTITION, id } from '../../src/model/ids.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { CatalogPush } from '../catalog/contract.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
 

@@ -5,14 +5,14 @@
  */
 
 import type { Actor, Address, Context, Down } from '../../runtime/actor.ts';
-import { unreachable } from '../../src/model/assert.ts';
-import { shortestBound } from '../../src/model/erasure.ts';
+import { unreachable } from '../../src/base/assert.ts';
+import { quoteShort } from '../../src/base/text.ts';
 import { type FaultCode, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import type { NodeSettings } from '../../src/model/live-settings.ts';
+import type { NodeSettings } from '../../src/model/metadata/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { quoteShort } from '../../src/model/text.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { shortestBound } from '../../src/model/topics/erasure.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { type CatalogPush, catalogAddress } from '../catalog/contract.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import type { Continuation } from '../messaging/continuation.ts';

@@ -1,10 +1,10 @@
 /** The messages of the `mirrors` actor, and the addresses of the actors that run mirrors. */
 import type { Address } from '../../runtime/actor.ts';
+import type { Principal } from '../../src/model/access/principal.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { MirrorProblem } from '../../src/model/mirror/reports.ts';
-import type { Principal } from '../../src/model/principal.ts';
-import type { RestoredOffsets, RestoredState } from '../../src/model/restored-topics.ts';
+import type { RestoredOffsets, RestoredState } from '../../src/model/operations/restored-topics.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 
 /** The `mirrors` actor is active on the node that leads this internal partition. */

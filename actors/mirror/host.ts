@@ -2,21 +2,21 @@
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import type { Answer, Refused, Unnumbered } from '../../runtime/ask.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { denyIndirect, MIRROR_RIGHTS } from '../../src/core/access/indirect.ts';
 import type { MirrorStep } from '../../src/core/catalog/mirrors.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
-import type { ScramMechanism } from '../../src/model/access.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { ScramMechanism } from '../../src/model/access/access.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { fault } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts';
 import type { Mirror, MirrorSecrets } from '../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
-import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';

@@ -1,11 +1,11 @@
 /** Reads and appends to a local partition on behalf of a mirror. */
 
 import { type Anchor, lastAnchorIn, toCopyable, withoutRecords } from '../../src/core/mirror/batches.ts';
-import { readBaseOffset } from '../../src/model/batch.ts';
-import type { BatchRange } from '../../src/model/batch-range.ts';
-import { committedIn } from '../../src/model/committed-batches.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
+import { readBaseOffset } from '../../src/records/batch.ts';
+import type { BatchRange } from '../../src/records/batch-range.ts';
+import { committedIn } from '../../src/records/committed-batches.ts';
 import type { Task } from '../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from './host.ts';
 

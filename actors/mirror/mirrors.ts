@@ -6,9 +6,9 @@
  */
 
 import type { Actor, ActorFactory, Address, Context, Message } from '../../runtime/actor.ts';
+import type { Principal } from '../../src/model/access/principal.ts';
+import type { EmitMetric } from '../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { NO_IMPACT } from '../../src/model/impact.ts';
-import type { EmitMetric } from '../../src/model/metrics.ts';
 import { mirrorNamed, mirrorsOf } from '../../src/model/mirror/documents.ts';
 import type { MirrorPreview, MirrorResults, MirrorStatus } from '../../src/model/mirror/reports.ts';
 import {
@@ -17,7 +17,7 @@ import {
   type MirrorOptions,
   parseMirrorOptions,
 } from '../../src/model/mirror/spec.ts';
-import type { Principal } from '../../src/model/principal.ts';
+import { NO_IMPACT } from '../../src/model/operations/impact.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { runTask, type Task } from '../messaging/task.ts';
 import { type CheckResponse, MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';

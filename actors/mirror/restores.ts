@@ -9,15 +9,15 @@
  */
 
 import { coordinatorOf } from '../../src/core/group/hash.ts';
+import { groupRefusal } from '../../src/model/components/ownership.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { restoreLink } from '../../src/model/mirror/link.ts';
 import { type Adoption, adoptionOf } from '../../src/model/mirror/state.ts';
-import { QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
-import { groupRefusal } from '../../src/model/ownership.ts';
-import { hiddenNameOf, type RestoredOffsets, type RestoredState } from '../../src/model/restored-topics.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import { newUndoId } from '../../src/model/undo.ts';
+import { hiddenNameOf, type RestoredOffsets, type RestoredState } from '../../src/model/operations/restored-topics.ts';
+import { newUndoId } from '../../src/model/operations/undo.ts';
+import { QUEUE_DOCUMENTS } from '../../src/model/queues/named-queue.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Task } from '../messaging/task.ts';
 import { freshUuid } from '../uuid.ts';
 import { type ConsumersStep, MIRRORS_HOME } from './contract.ts';

@@ -1,7 +1,8 @@
 /** Turns the topic names and filters of one client into the broker's: rewrites, `$` prefixes, mappings and rights. */
 
+import { quoteShort, utf8Bytes } from '../../src/base/text.ts';
 import { delegationOf } from '../../src/core/access/indirect.ts';
-import type { Allowance, Delegation, Principal, Security } from '../../src/model/access.ts';
+import type { Allowance, Delegation, Principal, Security } from '../../src/model/access/access.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -9,7 +10,6 @@ import { isPrefix, keyOf, type Mapping, mappingOf } from '../../src/model/mqtt/m
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { expand, type Placeholders, rewrite } from '../../src/model/mqtt/rules.ts';
 import { isTooDeep, isTopicName, LEVELS_MAX, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
-import { quoteShort, utf8Bytes } from '../../src/model/text.ts';
 import { STRING_BYTES_MAX } from '../../src/protocols/mqtt/packets.ts';
 import { malformed, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import type { SubscribeCommand } from './contract.ts';

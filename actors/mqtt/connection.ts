@@ -4,17 +4,16 @@
  */
 
 import type { Address, Down, Message } from '../../runtime/actor.ts';
-import { LOGIN_FRAME_BYTES_MAX, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { quoteShort } from '../../src/base/text.ts';
+import { LOGIN_FRAME_BYTES_MAX, originOf, type Principal, type Security } from '../../src/model/access/access.ts';
+import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { DisconnectReason } from '../../src/model/mqtt/events.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { isSystemName, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
-import { totalLength } from '../../src/model/payload.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
-import { RequestMemory } from '../../src/model/request-memory.ts';
-import { quoteShort } from '../../src/model/text.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { Decoder } from '../../src/protocols/mqtt/decoder.ts';
 import { Encoder, explained } from '../../src/protocols/mqtt/encoder.ts';
 import type { ClientPacket, Connect, Notice, Properties } from '../../src/protocols/mqtt/packets.ts';
@@ -28,6 +27,7 @@ import {
   REASON,
   reasonOf,
 } from '../../src/protocols/mqtt/reasons.ts';
+import { totalLength } from '../../src/records/payload.ts';
 import type { Interruption, PushConnection, PushHandler } from '../connection/push-connection.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';
 import { leaderAddress } from '../messaging/leaders.ts';

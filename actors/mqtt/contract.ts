@@ -6,14 +6,14 @@
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Selection } from '../../src/core/delivery/selection.ts';
 import type { SummaryUpdate } from '../../src/core/routing/filter-summary.ts';
-import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { Allowance, Principal } from '../../src/model/access/access.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { id, type PartitionId, type TopicId } from '../../src/model/ids.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { DisconnectReason, MqttEvent } from '../../src/model/mqtt/events.ts';
 import type { Mapping } from '../../src/model/mqtt/mapping.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../src/model/queue.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../src/model/queues/queue.ts';
 import type { ApplicationMessage, Version } from '../../src/protocols/mqtt/packets.ts';
 import type { Relayed } from '../../src/protocols/mqtt/relayed.ts';
 

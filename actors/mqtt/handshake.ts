@@ -1,6 +1,6 @@
 /** Validates a CONNECT against the broker's settings, and negotiates the parameters of the connection. */
 
-import type { Credentials } from '../../src/model/access.ts';
+import type { Credentials } from '../../src/model/access/access.ts';
 import { CLUSTER_PROPERTY } from '../../src/model/mqtt/bridge.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import { PACKET_BYTES_MAX } from '../../src/protocols/mqtt/encoder.ts';

@@ -1,6 +1,6 @@
 /** The order in which an MQTT connection executes its client's packets, and responds to them. */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';

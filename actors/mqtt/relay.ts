@@ -7,7 +7,7 @@ import type { Actor, ActorFactory, Address, Context, Down, Message } from '../..
 import type { PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { RelayedBuilder } from '../../src/protocols/mqtt/relayed.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { isQueueLogInUse } from '../delivery/in-use.ts';

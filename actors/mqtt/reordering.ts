@@ -1,8 +1,8 @@
 /** When a connection's messages and its changes of subscriptions may pass each other, so that each kind shares a write. */
 import type { NewMessage } from '../../src/model/message.ts';
 import { filterMatches, OPTION, parseFilter } from '../../src/model/mqtt/topics.ts';
-import { textHeader } from '../../src/model/properties.ts';
 import { HEADER } from '../../src/protocols/mqtt/records.ts';
+import { textHeader } from '../../src/records/properties.ts';
 import type { SubscribeCommand, SubscriptionChange } from './contract.ts';
 
 interface Publish {

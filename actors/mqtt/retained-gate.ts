@@ -2,7 +2,7 @@
  * What retained messages wait for before they are published. The retained store works after the acknowledgement, and
  * every SUBSCRIBE waits for its backlog, so the connections of a listener and shard share a window of messages.
  */
-import type { Allowance } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { NewMessage } from '../../src/model/message.ts';
 import type { PushConnection } from '../connection/push-connection.ts';

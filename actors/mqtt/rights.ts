@@ -1,6 +1,6 @@
 /** The rights that an MQTT topic name or filter requires. */
 import { denyIndirect, denyMapping, onTopic } from '../../src/core/access/indirect.ts';
-import type { Principal, Right, Security } from '../../src/model/access.ts';
+import type { Principal, Right, Security } from '../../src/model/access/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { type Mapping, mappingOf } from '../../src/model/mqtt/mapping.ts';

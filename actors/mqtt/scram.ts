@@ -1,7 +1,8 @@
 /** MQTT 5 enhanced authentication (section 4.12) with SCRAM, at CONNECT and again later. */
-import { type Origin, type Principal, SCRAM_MECHANISMS, type ScramMechanism } from '../../src/model/access.ts';
+
+import { quoteShort } from '../../src/base/text.ts';
+import { type Origin, type Principal, SCRAM_MECHANISMS, type ScramMechanism } from '../../src/model/access/access.ts';
 import type { Result } from '../../src/model/faults.ts';
-import { quoteShort } from '../../src/model/text.ts';
 import type { Notice, Properties } from '../../src/protocols/mqtt/packets.ts';
 import { MqttError, protocolError, REASON } from '../../src/protocols/mqtt/reasons.ts';
 import { decodeUtf8 } from '../../src/protocols/mqtt/wire.ts';

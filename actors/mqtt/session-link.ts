@@ -5,7 +5,7 @@
  */
 import type { Address, Down } from '../../runtime/actor.ts';
 import { type Fault, fault, MOVED, type Result } from '../../src/model/faults.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { PACKET_ID_MAX } from '../../src/protocols/mqtt/packets.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import { leaderAddress } from '../messaging/leaders.ts';

@@ -6,17 +6,17 @@
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Expiry } from '../../src/core/log/partition/retention.ts';
 import type { Aborted } from '../../src/core/log/producers/transactions.ts';
-import type { AppendRun } from '../../src/model/append-runs.ts';
-import type { BatchRange } from '../../src/model/batch-range.ts';
+import type { Principal } from '../../src/model/access/principal.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { Holder } from '../../src/model/holders.ts';
 import type { Epoch, NodeId, Offset, PartitionId, PartitionIndex, Timestamp, TopicId } from '../../src/model/ids.ts';
 import { holdsPayloads } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../src/model/limits.ts';
 import type { TopicSequence } from '../../src/model/message.ts';
-import type { Principal } from '../../src/model/principal.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../src/model/queue.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../src/model/queues/queue.ts';
+import type { Holder } from '../../src/model/topics/holders.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topics/topic.ts';
+import type { AppendRun } from '../../src/records/append-runs.ts';
+import type { BatchRange } from '../../src/records/batch-range.ts';
 import type { ProducerReport } from '../../src/requests/calls/transactions.ts';
 
 /** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
@@ -86,7 +86,7 @@ type PartitionCall =
       readonly isBackground?: boolean;
       /**
        * An undo appends records of the topic that has taken the name of this kept one. It is refused unless the batch's
-       * producer has got exactly this far (src/model/absorption.ts).
+       * producer has got exactly this far (src/model/operations/absorption.ts).
        */
       readonly undo?: { readonly after: number };
       /** The token of the promotion that writes this state log. */

@@ -5,6 +5,7 @@
  */
 
 import type { Actor, Address, Context, Down, Drain } from '../../runtime/actor.ts';
+import { assert, unreachable } from '../../src/base/assert.ts';
 import type { Manifest } from '../../src/core/log/format/manifest.ts';
 import { partitionFolder } from '../../src/core/log/format/paths.ts';
 import { FreeSpace, needsSpace } from '../../src/core/log/free-space.ts';
@@ -13,14 +14,13 @@ import { PartitionLog, type Tools } from '../../src/core/log/partition/partition
 import { readableBytes } from '../../src/core/log/partition/reading.ts';
 import { finishRecovery } from '../../src/core/log/partition/replay.ts';
 import { Producers } from '../../src/core/log/producers/producers.ts';
-import { assert, unreachable } from '../../src/model/assert.ts';
-import { isPinned, isRestoring, restoreRefusal } from '../../src/model/backup.ts';
-import { readProducerId } from '../../src/model/batch.ts';
-import { isBrokerProducer } from '../../src/model/broker-producer.ts';
+import type { EmitMetric } from '../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, FIRST_USER_PARTITION, id, type PartitionId } from '../../src/model/ids.ts';
-import type { EmitMetric } from '../../src/model/metrics.ts';
-import type { Engine, TopicSettings } from '../../src/model/topic.ts';
+import { isPinned, isRestoring, restoreRefusal } from '../../src/model/operations/backup.ts';
+import { isBrokerProducer } from '../../src/model/topics/broker-producer.ts';
+import type { Engine, TopicSettings } from '../../src/model/topics/topic.ts';
+import { readProducerId } from '../../src/records/batch.ts';
 import { type JournalResponse, journalAddress, type StorageInit } from '../journal/contract.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { metadataCacheAddress } from '../metadata-cache/contract.ts';

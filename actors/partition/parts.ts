@@ -5,7 +5,7 @@ import type { PartitionLog } from '../../src/core/log/partition/partition-log.ts
 import type { TailBatch } from '../../src/core/log/partition/replay.ts';
 import type { Producers } from '../../src/core/log/producers/producers.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { TopicSettings } from '../../src/model/topic.ts';
+import type { TopicSettings } from '../../src/model/topics/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from './contract.ts';
 import type { PartitionMaintenance } from './maintenance/maintenance.ts';
 import type { ReadHandler } from './read/read-handler.ts';

@@ -1,12 +1,12 @@
 /** The messages of the plugin gateway, which connects the actors with the plugin host on the main thread. */
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
-import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../src/model/connectors.ts';
+import type { Sample } from '../../src/model/activity/metrics.ts';
+import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../src/model/components/connectors.ts';
+import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
-import type { Sample } from '../../src/model/metrics.ts';
-import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/plugins.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ActorStatus } from '../../src/requests/calls/cluster.ts';
 
 /** How long single messages wait for a busy interceptor. The plugin's own deadline ends the wait for one that is stuck. */

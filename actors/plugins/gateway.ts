@@ -5,13 +5,13 @@
 
 import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
 import type { Refused } from '../../runtime/ask.ts';
-import { appOfTopic } from '../../src/model/app.ts';
-import { unreachable } from '../../src/model/assert.ts';
+import { unreachable } from '../../src/base/assert.ts';
+import type { Sample } from '../../src/model/activity/metrics.ts';
+import { appOfTopic } from '../../src/model/budgets/app.ts';
+import { USER_MARK } from '../../src/model/budgets/quota.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { Sample } from '../../src/model/metrics.ts';
-import { USER_MARK } from '../../src/model/quota.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';

@@ -1,15 +1,15 @@
 /** Passes single messages through interceptors and schema validation, in one call per topic and turn. */
 
 import type { Context } from '../../runtime/actor.ts';
-import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../src/model/message.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import { Records } from '../../src/model/record.ts';
+import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { Records } from '../../src/records/record.ts';
 import { INTERCEPT_MS_MAX, type InterceptCall, type PluginOutcome, type Rejection } from './contract.ts';
 import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicOrder } from './topic-order.ts';

@@ -1,7 +1,7 @@
 /** Describes the publisher of a record to interceptors. */
-import { ANONYMOUS, originOf } from '../../src/model/access.ts';
+import { ANONYMOUS, originOf } from '../../src/model/access/access.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { LISTENERS } from '../../src/model/listeners.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 
 /** @param remote `address:port` */
 export const connectionOrigin = (

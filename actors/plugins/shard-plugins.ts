@@ -2,10 +2,7 @@
 
 import type { ArenaRef, Context } from '../../runtime/actor.ts';
 import type { Asker } from '../../runtime/ask.ts';
-import { encodeFailed, FAILED_RECORD_HINT } from '../../src/model/failed-records.ts';
-import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
-import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
-import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import { encodeFailed, FAILED_RECORD_HINT } from '../../src/model/components/failed-records.ts';
 import {
   ADDED_PLUGINS,
   type BrokerEvent,
@@ -14,7 +11,10 @@ import {
   type PluginHooks,
   pluginOfInput,
   type RecordOrigin,
-} from '../../src/model/plugins.ts';
+} from '../../src/model/components/plugins.ts';
+import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
+import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../src/model/metadata/schemas.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import {
   INTERCEPT_MS_MAX,
   type InterceptCall,

@@ -1,9 +1,9 @@
 /** Follows all topics and their leaders, and turns the changes into events for plugins. */
 import type { Context, Down } from '../../runtime/actor.ts';
+import { type BrokerEvent, matchesTopic } from '../../src/model/components/plugins.ts';
 import type { NodeId, PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { type BrokerEvent, matchesTopic } from '../../src/model/plugins.ts';
-import { isInternal, type Topic } from '../../src/model/topic.ts';
+import { isInternal, type Topic } from '../../src/model/topics/topic.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataChanged, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import type { LedPartition, PartitionSelection, PluginCall } from './contract.ts';

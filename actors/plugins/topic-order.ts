@@ -1,5 +1,5 @@
 /** Resumes intercepted publishes in arrival order per topic, so that a slow plugin delays no other topic. */
-import { appendTo } from '../../src/model/collections.ts';
+import { appendTo } from '../../src/base/collections.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 
 interface Entry {

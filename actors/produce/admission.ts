@@ -4,8 +4,16 @@
  */
 
 import type { Context } from '../../runtime/actor.ts';
-import { BATCH_HEADER_BYTES, isCompressed, readProducerId } from '../../src/model/batch.ts';
-import { checkBatch } from '../../src/model/batch-check.ts';
+import { copyBytes } from '../../src/base/copy.ts';
+import { type Principal, withoutExpiry } from '../../src/model/access/principal.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
+import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
+import { isBrokerProducer } from '../../src/model/topics/broker-producer.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES, isCompressed, readProducerId } from '../../src/records/batch.ts';
+import { checkBatch } from '../../src/records/batch-check.ts';
 import {
   type BatchPolicy,
   batchPolicyOf,
@@ -13,16 +21,8 @@ import {
   inspectsRecords,
   needsPool,
   type PreparedBatch,
-} from '../../src/model/batch-policy.ts';
-import { isBrokerProducer } from '../../src/model/broker-producer.ts';
-import { copyBytes } from '../../src/model/copy.ts';
-import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import { type Principal, withoutExpiry } from '../../src/model/principal.ts';
-import type { AuditResult } from '../../src/model/timestamp-audit.ts';
-import type { Topic } from '../../src/model/topic.ts';
+} from '../../src/records/batch-policy.ts';
+import type { AuditResult } from '../../src/records/timestamp-audit.ts';
 import { PRODUCE_RIGHTS } from '../../src/requests/calls/produce.ts';
 import type { InterceptCall } from '../plugins/contract.ts';
 import { awaitsMqttStart, withMqttStarted } from '../requests/mqtt-start.ts';

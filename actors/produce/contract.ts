@@ -1,7 +1,7 @@
 /** The messages of a shard's produce stage. `→` names the reply. */
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
 import type { Acks, ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/calls/produce.ts';

@@ -6,10 +6,10 @@
 import type { Address, ArenaRef, Context, Down } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
 import { downFault, lateFault } from '../../runtime/ask.ts';
-import { readRecordCount } from '../../src/model/batch.ts';
+import { NumberMap } from '../../src/base/number-map.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId } from '../../src/model/ids.ts';
-import { NumberMap } from '../../src/model/number-map.ts';
+import { readRecordCount } from '../../src/records/batch.ts';
 import type { Acks, ProduceRequest } from '../../src/requests/calls/produce.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';

@@ -11,20 +11,20 @@
 
 import type { Actor, Address, Context, Down } from '../../runtime/actor.ts';
 import type { Refused } from '../../runtime/ask.ts';
-import { unreachable } from '../../src/model/assert.ts';
+import { unreachable } from '../../src/base/assert.ts';
+import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import { id } from '../../src/model/ids.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { MqttOptions } from '../../src/model/mqtt/options.ts';
 import {
   BATCH_HEADER_BYTES,
   NO_PRODUCER,
   readBaseSequence,
   readMaxTimestamp,
   readRecordCount,
-} from '../../src/model/batch.ts';
-import { stampTime } from '../../src/model/batch-policy.ts';
-import type { Fault } from '../../src/model/faults.ts';
-import { id } from '../../src/model/ids.ts';
-import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import { RequestMemory } from '../../src/model/request-memory.ts';
+} from '../../src/records/batch.ts';
+import { stampTime } from '../../src/records/batch-policy.ts';
 import { FEW_PARTITIONS } from '../../src/requests/call.ts';
 import type { TopicKey } from '../../src/requests/calls/produce.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';

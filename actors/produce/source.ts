@@ -1,11 +1,11 @@
 /** What the produce stage remembers about one connection or batcher. Its owner creates it and passes it with every request. */
 
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { UseProtocol } from '../../src/model/activity/use.ts';
-import { NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/model/batch.ts';
+import { BROKER_ORIGIN, type RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { BROKER_ORIGIN, type RecordOrigin } from '../../src/model/plugins.ts';
-import { TimestampAudit } from '../../src/model/timestamp-audit.ts';
+import { NO_PRODUCER, readBaseSequence, readProducerId } from '../../src/records/batch.ts';
+import { TimestampAudit } from '../../src/records/timestamp-audit.ts';
 import type { TopicKey } from '../../src/requests/calls/produce.ts';
 import { SequenceGaps } from './sequence-gaps.ts';
 

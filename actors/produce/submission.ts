@@ -1,12 +1,12 @@
 /** A produce request on its way through the stage, with one slot for each of its batches. */
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
-import { NO_PRODUCER } from '../../src/model/batch.ts';
+import type { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type Timestamp } from '../../src/model/ids.ts';
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
-import type { RequestMemory } from '../../src/model/request-memory.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { NO_PRODUCER } from '../../src/records/batch.ts';
 import type { Acks, ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/calls/produce.ts';
 import type { Produce, Produced } from './contract.ts';
 import type { Append, Route } from './dispatcher.ts';

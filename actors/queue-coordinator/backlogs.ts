@@ -8,6 +8,8 @@ import type { Block } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
+import type { Fault } from '../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
   type BacklogQuery,
   type Backlogs,
@@ -16,8 +18,10 @@ import {
   mergeDependents,
   type OffsetSpan,
   type StartedPart,
-} from '../../src/model/dependents.ts';
-import type { Fault } from '../../src/model/faults.ts';
+} from '../../src/model/operations/dependents.ts';
+import { listsResults } from '../../src/model/queues/kept-jobs.ts';
+import { definitionOf, isPopQueue } from '../../src/model/queues/named-queue.ts';
+import { RELOCATION_LOG } from '../../src/model/queues/queue.ts';
 import {
   amqpHolder,
   deadLettersIn,
@@ -25,11 +29,7 @@ import {
   isShareGroup,
   mqttMapping,
   tracksDeadLetters,
-} from '../../src/model/holders.ts';
-import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import { listsResults } from '../../src/model/kept-jobs.ts';
-import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
-import { RELOCATION_LOG } from '../../src/model/queue.ts';
+} from '../../src/model/topics/holders.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE, WITHHELD_SCOPE } from '../mqtt/contract.ts';
 import { isAboveQos0 } from './qos.ts';

@@ -5,8 +5,8 @@
  * one native queue asks only for the ends of that queue's topics.
  */
 
+import { assert } from '../../src/base/assert.ts';
 import { type Follower, isQueueId } from '../../src/core/delivery/following.ts';
-import { assert } from '../../src/model/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';

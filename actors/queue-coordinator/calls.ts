@@ -1,22 +1,27 @@
 /** Handles the requests of src/requests/calls/queues.ts. */
 
+import { quoteShort } from '../../src/base/text.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { keyOf } from '../../src/core/delivery/queue-state.ts';
 import { makeWay, suspectsOf } from '../../src/core/delivery/suspects.ts';
-import { WORKER_CLOSED } from '../../src/model/attempt-history.ts';
-import type { ReviewQuery } from '../../src/model/delegations.ts';
-import type { BacklogQuery } from '../../src/model/dependents.ts';
+import type { ReviewQuery } from '../../src/model/access/delegations.ts';
 import { type Fault, failed, fault, MOVED, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import { resultsTopicOf } from '../../src/model/job.ts';
-import { declaredSettings, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
-import { queueProtection } from '../../src/model/protection.ts';
-import { type PartitionQueueRef, type QueueRef, type QueueReport, wholeQueueSettingIn } from '../../src/model/queue.ts';
-import { isIntegerIn } from '../../src/model/queue-settings.ts';
-import { quoteShort } from '../../src/model/text.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import { TRACE_COMMAND, type TracedMessage } from '../../src/model/trace.ts';
+import type { BacklogQuery } from '../../src/model/operations/dependents.ts';
+import { queueProtection } from '../../src/model/operations/protection.ts';
+import { WORKER_CLOSED } from '../../src/model/queues/attempt-history.ts';
+import { resultsTopicOf } from '../../src/model/queues/job.ts';
+import { declaredSettings, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../src/model/queues/named-queue.ts';
+import {
+  type PartitionQueueRef,
+  type QueueRef,
+  type QueueReport,
+  wholeQueueSettingIn,
+} from '../../src/model/queues/queue.ts';
+import { isIntegerIn } from '../../src/model/queues/queue-settings.ts';
+import { TRACE_COMMAND, type TracedMessage } from '../../src/model/queues/trace.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type {
   QueueDeclaration,
   QueueReply,

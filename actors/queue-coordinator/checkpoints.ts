@@ -6,7 +6,7 @@
 
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { flushIntervalOf } from '../../src/model/topic.ts';
+import { flushIntervalOf } from '../../src/model/topics/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 

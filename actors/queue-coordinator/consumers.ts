@@ -1,17 +1,17 @@
 /** The consumers that other actors register, by `acquire`. They end with their sender. */
 
 import type { Address } from '../../runtime/actor.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Consumer } from '../../src/core/delivery/consumer.ts';
 import { digestOf } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { connectedHolders } from '../../src/core/delivery/suspects.ts';
-import type { Principal } from '../../src/model/access.ts';
-import { assert } from '../../src/model/assert.ts';
-import { readNextOffset } from '../../src/model/batch.ts';
+import type { Principal } from '../../src/model/access/access.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { Delivery, MessageLease } from '../../src/model/queue.ts';
+import type { Delivery, MessageLease } from '../../src/model/queues/queue.ts';
+import { readNextOffset } from '../../src/records/batch.ts';
 import type { QueueReply } from '../../src/requests/calls/queues.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Recheck } from './rights.ts';

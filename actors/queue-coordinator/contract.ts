@@ -5,13 +5,13 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import type { Client } from '../../src/core/delivery/suspects.ts';
-import type { Principal } from '../../src/model/access.ts';
-import type { Holders } from '../../src/model/erasure.ts';
+import type { Principal } from '../../src/model/access/access.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { Holder } from '../../src/model/holders.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { PartitionQueueRef, QueueRef, QueueSettings } from '../../src/model/queue.ts';
+import type { PartitionQueueRef, QueueRef, QueueSettings } from '../../src/model/queues/queue.ts';
+import type { Holders } from '../../src/model/topics/erasure.ts';
+import type { Holder } from '../../src/model/topics/holders.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 

@@ -3,22 +3,11 @@
 import { denyIndirect, moveRights } from '../../src/core/access/indirect.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { Slot } from '../../src/core/delivery/window.ts';
-import type { Principal, Security } from '../../src/model/access.ts';
-import { appOfTopic } from '../../src/model/app.ts';
-import { storageRefusal } from '../../src/model/app-storage.ts';
-import { withAttempt } from '../../src/model/attempt-history.ts';
-import { deadLetterRetention, originHeaders } from '../../src/model/derived-topics.ts';
+import type { Principal, Security } from '../../src/model/access/access.ts';
+import { appOfTopic } from '../../src/model/budgets/app.ts';
+import { storageRefusal } from '../../src/model/budgets/app-storage.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionIndex } from '../../src/model/ids.ts';
-import {
-  addressOf,
-  JOB,
-  REPORT_BYTES_MAX,
-  REPORTS_BYTES_MAX,
-  RESULT_PARTITIONS,
-  type ReportEvent,
-  resultsTopicOf,
-} from '../../src/model/job.ts';
 import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import {
   contentBytes,
@@ -28,14 +17,25 @@ import {
   type StoredMessage,
 } from '../../src/model/message.ts';
 import { writeRefusal } from '../../src/model/mirror/link.ts';
+import { withAttempt } from '../../src/model/queues/attempt-history.ts';
+import {
+  addressOf,
+  JOB,
+  REPORT_BYTES_MAX,
+  REPORTS_BYTES_MAX,
+  RESULT_PARTITIONS,
+  type ReportEvent,
+  resultsTopicOf,
+} from '../../src/model/queues/job.ts';
 import {
   deadLetterTopicOf,
   definitionOf,
   type QueueDefinition,
   ROCKETMQ_DEAD_LETTER_PREFIX,
-} from '../../src/model/named-queue.ts';
-import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/model/properties.ts';
-import type { Topic } from '../../src/model/topic.ts';
+} from '../../src/model/queues/named-queue.ts';
+import { deadLetterRetention, originHeaders } from '../../src/model/topics/derived-topics.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/records/properties.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Mover } from '../delivery/mover.ts';
 import { noteRefusal } from '../delivery/refusals.ts';

@@ -7,7 +7,7 @@ import type { Queue } from '../../src/core/delivery/queue.ts';
 import { tendShelves } from '../../src/core/delivery/shelving.ts';
 import { PAUSE_MS } from '../../src/core/delivery/suspects.ts';
 import type { Slot } from '../../src/core/delivery/window.ts';
-import { APP_DOCUMENTS } from '../../src/model/app.ts';
+import { APP_DOCUMENTS } from '../../src/model/budgets/app.ts';
 import type { Engine } from './engine.ts';
 import { JobKeeper } from './messages/job-keeper.ts';
 

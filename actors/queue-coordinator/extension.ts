@@ -7,16 +7,16 @@ import type { Address, Context, Timer } from '../../runtime/actor.ts';
 import type { Readers } from '../../src/core/access/foreign-consumers.ts';
 import type { Review } from '../../src/core/access/review.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from '../../src/core/delivery/consumer.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
-import type { TopicSizes } from '../../src/model/app-storage.ts';
+import type { TopicSizes } from '../../src/model/budgets/app-storage.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
+import type { HeapCharge } from '../../src/model/budgets/heap-charge.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
-import type { HeapCharge } from '../../src/model/heap-charge.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { MessageContent, NewMessage, PublishOutcome, StoredMessage } from '../../src/model/message.ts';
 import type { MqttOptions } from '../../src/model/mqtt/options.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
 import type {
   DeadLetterReason,
   Delivery,
@@ -26,9 +26,9 @@ import type {
   QueueSettings,
   QueueTotals,
   Settlement,
-} from '../../src/model/queue.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import type { Recipient, Whereabouts } from '../../src/model/trace.ts';
+} from '../../src/model/queues/queue.ts';
+import type { Recipient, Whereabouts } from '../../src/model/queues/trace.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Denials } from '../batcher/contract.ts';
 import type { Mover } from '../delivery/mover.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';

@@ -10,7 +10,7 @@ import type { Queue } from '../../src/core/delivery/queue.ts';
 import { type HeldOffsets, hold, noneHeld } from '../../src/core/log/compaction/held-offsets.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { firstIdOf } from '../../src/model/mirror/state.ts';
-import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import { RELOCATION_LOG } from '../../src/model/queues/queue.ts';
 import type { PartitionReply } from '../delivery/broker-client.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import { piecesIn } from './backlog/page-loader.ts';

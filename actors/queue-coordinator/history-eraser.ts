@@ -1,6 +1,7 @@
 /** Pending moves, reports and errors stay in the state log until a snapshot replaces them. This takes snapshots in time. */
-import { eraseWithinMsOf, ROUND_MS_MIN } from '../../src/model/erasure.ts';
+
 import type { PartitionId } from '../../src/model/ids.ts';
+import { eraseWithinMsOf, ROUND_MS_MIN } from '../../src/model/topics/erasure.ts';
 import type { StateLog } from '../state/log.ts';
 import type { CoordinatorRecord } from './engine.ts';
 import type { Queues } from './roles.ts';

@@ -2,7 +2,7 @@
 
 import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { HeapCharge } from '../../src/model/heap-charge.ts';
+import { HeapCharge } from '../../src/model/budgets/heap-charge.ts';
 import { peek } from './browsing.ts';
 import type { Engine } from './engine.ts';
 import type { ExtensionHost } from './extension.ts';

@@ -7,15 +7,15 @@
  */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
-import { CLUSTER, type Principal, type Security } from '../../src/model/access.ts';
+import { CLUSTER, type Principal, type Security } from '../../src/model/access/access.ts';
+import { actorTopicsOf } from '../../src/model/components/keyed-actors.ts';
+import { matchesTopic, pluginOfInput, ROUTE_HEADER, UNVERIFIED_ORIGIN } from '../../src/model/components/plugins.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import { addressOf, JOB } from '../../src/model/job.ts';
-import { actorTopicsOf } from '../../src/model/keyed-actors.ts';
 import type { MessageContent, StoredMessage } from '../../src/model/message.ts';
-import { matchesTopic, pluginOfInput, ROUTE_HEADER, UNVERIFIED_ORIGIN } from '../../src/model/plugins.ts';
-import { DEAD_LETTER, headerText, PROPERTY, textHeader } from '../../src/model/properties.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
+import { addressOf, JOB } from '../../src/model/queues/job.ts';
+import { DEAD_LETTER, headerText, PROPERTY, textHeader } from '../../src/records/properties.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { RecordReader, Waiter } from '../delivery/record-reader.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';

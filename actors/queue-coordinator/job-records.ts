@@ -2,12 +2,12 @@
 import type { Ending } from '../../src/core/delivery/window.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { addressOf, JOB, type JobOutcome, ownIdOf, RESULT_PARTITIONS, reportIdOf } from '../../src/model/job.ts';
 import type { NewMessage, PublishedMessage, RecordLocation, StoredMessage } from '../../src/model/message.ts';
 import { firstIdOf, type LogOwners } from '../../src/model/mirror/state.ts';
-import { PROPERTY, textHeader } from '../../src/model/properties.ts';
-import type { RecordHeader } from '../../src/model/record.ts';
-import { isCompacted, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topic.ts';
+import { addressOf, JOB, type JobOutcome, ownIdOf, RESULT_PARTITIONS, reportIdOf } from '../../src/model/queues/job.ts';
+import { isCompacted, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topics/topic.ts';
+import { PROPERTY, textHeader } from '../../src/records/properties.ts';
+import type { RecordHeader } from '../../src/records/record.ts';
 
 /** A message that leaves its queue for another topic. Only a delayed job has no place in a log. */
 export interface Letter {

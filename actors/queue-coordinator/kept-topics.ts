@@ -6,11 +6,11 @@
 import { dropKept, keepEntries, returnEntries } from '../../src/core/delivery/kept-entries.ts';
 import type { Queue, QueueEnvironment } from '../../src/core/delivery/queue.ts';
 import { topicOfKept } from '../../src/core/delivery/shelves.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import { definitionOf } from '../../src/model/named-queue.ts';
-import type { QueueRef, QueueSettings } from '../../src/model/queue.ts';
+import { definitionOf } from '../../src/model/queues/named-queue.ts';
+import type { QueueRef, QueueSettings } from '../../src/model/queues/queue.ts';
 import type { BacklogOwner } from './backlog/owner.ts';
 import type { PageLoader } from './backlog/page-loader.ts';
 import type { KeptPart } from './contract.ts';

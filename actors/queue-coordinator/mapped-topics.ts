@@ -8,7 +8,7 @@
  */
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { type MappedProtocol, mappingStart } from '../../src/model/mapping-starts.ts';
+import { type MappedProtocol, mappingStart } from '../../src/model/topics/mapping-starts.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import type { ExtensionHost, QueueHandle } from './extension.ts';
 

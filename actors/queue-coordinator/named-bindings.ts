@@ -5,12 +5,12 @@
 
 import { addDeclarer, denyIndirect, onTopic, runAsOf } from '../../src/core/access/indirect.ts';
 import type { Follower, NamedBinding } from '../../src/core/delivery/following.ts';
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Timestamp, TopicId } from '../../src/model/ids.ts';
-import { missingJobSettings } from '../../src/model/job-topic.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { missingJobSettings } from '../../src/model/queues/job-topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { gather } from '../messaging/gather.ts';
 import type { Reads, StateWriter } from './roles.ts';
 import type { Router } from './router.ts';

@@ -6,13 +6,14 @@
  * A scan that finds a queue unused logs the time, and the next use clears it. A group's queues in one topic are spread over
  * the coordinators and expire together, so a coordinator first asks all of them whether the group is still in use.
  */
+
+import { groupBy } from '../../src/base/collections.ts';
 import type { PartitionBacklog } from '../../src/core/delivery/backlog.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { groupBy } from '../../src/model/collections.ts';
-import { groupLimitsOf } from '../../src/model/group-limits.ts';
+import { groupLimitsOf } from '../../src/model/groups/group-limits.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { definitionOf, isPopQueue } from '../../src/model/named-queue.ts';
-import type { PartitionQueueRef } from '../../src/model/queue.ts';
+import { definitionOf, isPopQueue } from '../../src/model/queues/named-queue.ts';
+import type { PartitionQueueRef } from '../../src/model/queues/queue.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';

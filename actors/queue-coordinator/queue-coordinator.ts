@@ -6,13 +6,13 @@
  */
 
 import type { Actor, ActorFactory, Address, Context, Down, Message } from '../../runtime/actor.ts';
+import { assert } from '../../src/base/assert.ts';
 import { isMoveRecord } from '../../src/core/delivery/move.ts';
 import { QUEUE_RECORD_TYPES } from '../../src/core/delivery/queue-state.ts';
-import { ANONYMOUS } from '../../src/model/access.ts';
-import { assert } from '../../src/model/assert.ts';
+import { ANONYMOUS } from '../../src/model/access/access.ts';
+import { type EmitMetric, queueSamples } from '../../src/model/activity/metrics.ts';
 import { type Fault, fault, MOVED } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
-import { type EmitMetric, queueSamples } from '../../src/model/metrics.ts';
 import type { QueueReply } from '../../src/requests/calls/queues.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { markInUse } from '../delivery/in-use.ts';

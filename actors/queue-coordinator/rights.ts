@@ -6,11 +6,11 @@
 import { addDeclarer, denyIndirect, moveRights, onTopic, runAsOf } from '../../src/core/access/indirect.ts';
 import { Review } from '../../src/core/access/review.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { CLUSTER, type Principal, type Right } from '../../src/model/access.ts';
-import type { Findings, ReviewQuery } from '../../src/model/delegations.ts';
+import { CLUSTER, type Principal, type Right } from '../../src/model/access/access.ts';
+import type { Findings, ReviewQuery } from '../../src/model/access/delegations.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { ROCKETMQ_RETRY_PREFIX } from '../../src/model/named-queue.ts';
+import { ROCKETMQ_RETRY_PREFIX } from '../../src/model/queues/named-queue.ts';
 import type { QueueDeclaration, SingleQueueRequest } from '../../src/requests/calls/queues.ts';
 import { rulesOf } from '../../src/requests/request.ts';
 import { denyRead } from '../requests/request-guard.ts';

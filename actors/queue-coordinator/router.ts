@@ -1,15 +1,16 @@
 /** Reads the committed records of followed topics and adds them to indexed queues. */
+
+import { assert } from '../../src/base/assert.ts';
 import type { EnqueueOptions } from '../../src/core/delivery/consumer.ts';
 import { type Follower, isQueueId, type NamedBinding, type Starts } from '../../src/core/delivery/following.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { Span } from '../../src/core/delivery/record-cache.ts';
-import { assert } from '../../src/model/assert.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
-import { isOrdered } from '../../src/model/ordered-topics.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { isOrdered } from '../../src/model/topics/ordered-topics.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { RETRY_MS } from '../delivery/broker-client.ts';
 import type { Waiter } from '../delivery/record-reader.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';

@@ -13,7 +13,7 @@ import type { CachedRecords, Lookup, RecordCache, Span } from '../../src/core/de
 import { decodeSelection, type Selection } from '../../src/core/delivery/selection.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
-import { FIRST_QUEUE_PARTITION } from '../../src/model/queue.ts';
+import { FIRST_QUEUE_PARTITION } from '../../src/model/queues/queue.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { RecordReader, Waiter } from '../delivery/record-reader.ts';
 

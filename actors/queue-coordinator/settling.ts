@@ -1,7 +1,7 @@
 /** Handles `settle`: ends or extends leases, with the reports of jobs, and moves acked messages on request. */
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import type { Settlement } from '../../src/model/queue.ts';
+import type { Settlement } from '../../src/model/queues/queue.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { removeMessages } from './browsing.ts';
 import { boundOwner, type Caller } from './consumers.ts';

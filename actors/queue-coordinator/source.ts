@@ -5,9 +5,9 @@
  * its end.
  */
 
+import { assert } from '../../src/base/assert.ts';
 import { isSameLife, type Position, precedes } from '../../src/core/delivery/order.ts';
 import { indexIn, type Span } from '../../src/core/delivery/record-cache.ts';
-import { assert } from '../../src/model/assert.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import type { StoredMessage, TopicSequence } from '../../src/model/message.ts';
 import type { Waiter } from '../delivery/record-reader.ts';

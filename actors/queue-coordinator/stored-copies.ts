@@ -2,10 +2,10 @@
 import { RECORD_OVERHEAD_BYTES } from '../../src/core/delivery/index/entry.ts';
 import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { appNameOf, appOfTopic } from '../../src/model/app.ts';
-import type { TopicSizes } from '../../src/model/app-storage.ts';
+import { appNameOf, appOfTopic } from '../../src/model/budgets/app.ts';
+import type { TopicSizes } from '../../src/model/budgets/app-storage.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { RELOCATION_LOG } from '../../src/model/queue.ts';
+import { RELOCATION_LOG } from '../../src/model/queues/queue.ts';
 import type { Queues } from './roles.ts';
 
 const RELOCATED = { log: RELOCATION_LOG, before: Number.POSITIVE_INFINITY };

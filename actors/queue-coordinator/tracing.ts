@@ -3,7 +3,7 @@ import { Page } from '../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
 import { finishedState, type Inquiry, unfinishedState } from '../../src/core/delivery/whereabouts.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
-import type { CoordinatorTraces, QueueTrace, TracedMessage, Whereabouts } from '../../src/model/trace.ts';
+import type { CoordinatorTraces, QueueTrace, TracedMessage, Whereabouts } from '../../src/model/queues/trace.ts';
 import type { Addressee } from './extension.ts';
 import type { Queues, Reads } from './roles.ts';
 

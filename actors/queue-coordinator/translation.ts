@@ -1,5 +1,6 @@
 /** Writes a coordinator's snapshot from the replayed state of this cluster and of another, whose ids it translates. */
 
+import { AssertionError } from '../../src/base/assert.ts';
 import type { Follower } from '../../src/core/delivery/following.ts';
 import { Block, packEntries, unpackEntries } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
@@ -8,10 +9,9 @@ import type { MoveRecord } from '../../src/core/delivery/move.ts';
 import type { QueueRecord } from '../../src/core/delivery/queue-state.ts';
 import { isKeptShelf, keptShelf, originOfKept, topicOfKept } from '../../src/core/delivery/shelves.ts';
 import { type IdMap, TranslationError, unknownRecord } from '../../src/core/delivery/translation.ts';
-import { AssertionError } from '../../src/model/assert.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { RecordLocation } from '../../src/model/message.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Task } from '../messaging/task.ts';
 import { hasReplicas } from './backlog/owner.ts';
 import type { CoordinatorRecord } from './engine.ts';

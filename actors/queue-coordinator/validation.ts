@@ -1,9 +1,9 @@
 /** Checks the values of a queue request. The protocols have already checked its shape. */
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { JOB_ATTEMPTS_MAX, REPORT_BYTES_MAX, REPORTS_BYTES_MAX } from '../../src/model/job.ts';
 import { WAIT_MS_MAX } from '../../src/model/limits.ts';
-import { isIntegerIn, LEASE_MS_MAX, UNACKED_MAX } from '../../src/model/queue-settings.ts';
-import { checkName, isInternal } from '../../src/model/topic.ts';
+import { JOB_ATTEMPTS_MAX, REPORT_BYTES_MAX, REPORTS_BYTES_MAX } from '../../src/model/queues/job.ts';
+import { isIntegerIn, LEASE_MS_MAX, UNACKED_MAX } from '../../src/model/queues/queue-settings.ts';
+import { checkName, isInternal } from '../../src/model/topics/topic.ts';
 import type { SingleQueueRequest } from '../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 

@@ -1,7 +1,7 @@
 /** Remembers the clients that have asked a queue for messages, since a worker is no consumer between two requests. */
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import { QUEUE_WORKERS_LISTED_MAX, type QueueWorker } from '../../src/model/queue.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
+import { QUEUE_WORKERS_LISTED_MAX, type QueueWorker } from '../../src/model/queues/queue.ts';
 
 /** One object per connection. The leases of its consumers refer to it as their holder. */
 export interface WorkerConnection {

@@ -1,13 +1,14 @@
 /** Manages AMQP virtual hosts: keeps their metadata documents, and passes the other actions to their primary coordinators. */
-import { ANONYMOUS, CLUSTER } from '../../src/model/access.ts';
+
+import { nestsTooDeep } from '../../src/base/json.ts';
+import { ANONYMOUS, CLUSTER } from '../../src/model/access/access.ts';
 import { AMQP_DOCUMENTS, isVhostName, VHOST_RULE, type VhostListing } from '../../src/model/amqp/management.ts';
 import { isTopicOf, vhostPrefix } from '../../src/model/amqp/mapping.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import { findVhost } from '../../src/model/amqp/vhosts.ts';
-import { findApp } from '../../src/model/app.ts';
+import { findApp } from '../../src/model/budgets/app.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { nestsTooDeep } from '../../src/model/json.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { managementAction, vhostRecord } from '../../src/requests/calls/amqp.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { type Shape, ValidationContext } from '../../src/requests/shapes/shape.ts';

@@ -1,9 +1,9 @@
 /** Measures what apps store, at the leaders of their partitions and at the schedulers and queue coordinators. */
-import { type AppRecord, appOfTopic, isOutcomeTopic, mqttTopicOf } from '../../src/model/app.ts';
-import { type AppUsage, reachesLimit, type TopicSizes } from '../../src/model/app-storage.ts';
+import { type AppRecord, appOfTopic, isOutcomeTopic, mqttTopicOf } from '../../src/model/budgets/app.ts';
+import { type AppUsage, reachesLimit, type TopicSizes } from '../../src/model/budgets/app-storage.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gather } from '../messaging/gather.ts';

@@ -1,9 +1,9 @@
 /** Sends one request to the leader of a queue coordinator. */
 
-import type { Principal } from '../../src/model/access.ts';
+import type { Principal } from '../../src/model/access/access.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import type { QueueReport } from '../../src/model/queue.ts';
+import type { QueueReport } from '../../src/model/queues/queue.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gatherEach } from '../messaging/gather.ts';

@@ -6,11 +6,17 @@
 
 import type { Unnumbered } from '../../runtime/ask.ts';
 import type { PortableRecord } from '../../src/core/catalog/restore-checks.ts';
-import { BACKUP_DOCUMENTS, INTERNAL_LOGS, isStateLog, RESTORED, restoreMark } from '../../src/model/backup.ts';
 import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { SCHEMAS_NAMESPACE } from '../../src/model/metadata/schemas.ts';
 import { adoptionOf } from '../../src/model/mirror/state.ts';
+import {
+  BACKUP_DOCUMENTS,
+  INTERNAL_LOGS,
+  isStateLog,
+  RESTORED,
+  restoreMark,
+} from '../../src/model/operations/backup.ts';
 import type { Cut, LogId } from '../../src/requests/calls/backups.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { type Task, wait } from '../messaging/task.ts';

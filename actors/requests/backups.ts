@@ -1,7 +1,13 @@
 /** Serves the requests of `callboard backup`. The command itself reads and writes the backup's files. */
 
 import type { Unnumbered } from '../../runtime/ask.ts';
+import { tryParseJson } from '../../src/base/json.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
+import { matchesTopic } from '../../src/model/components/plugins.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
+import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
+import { isRestoreLink } from '../../src/model/mirror/link.ts';
 import {
   BACKUP_DOCUMENTS,
   INTERNAL_LOGS,
@@ -11,14 +17,8 @@ import {
   pinsOf,
   restoreRefusal,
   SUCCEEDED,
-} from '../../src/model/backup.ts';
-import { checkRange } from '../../src/model/batch-range.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
-import { tryParseJson } from '../../src/model/json.ts';
-import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
-import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
-import { isRestoreLink } from '../../src/model/mirror/link.ts';
-import { matchesTopic } from '../../src/model/plugins.ts';
+} from '../../src/model/operations/backup.ts';
+import { checkRange } from '../../src/records/batch-range.ts';
 import {
   type BackupsReply,
   type BackupsRequest,

@@ -4,12 +4,12 @@ import { denyIndirect, mappingRights, recordedUser } from '../../src/core/access
 import type { Keeping } from '../../src/core/catalog/kept-topics.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { addsMapping, type TopicEnds } from '../../src/model/mapping-starts.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
 import { isStateTopic } from '../../src/model/mirror/link.ts';
-import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
-import type { Topic, TopicSettings } from '../../src/model/topic.ts';
-import { picked } from '../../src/model/topic-defaults.ts';
+import { addsMapping, type TopicEnds } from '../../src/model/topics/mapping-starts.ts';
+import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
+import type { Topic, TopicSettings } from '../../src/model/topics/topic.ts';
+import { picked } from '../../src/model/topics/topic-defaults.ts';
 import { type Reply, type ReplyOf, type RequestOf, rulesOf } from '../../src/requests/request.ts';
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';

@@ -4,13 +4,13 @@
  */
 
 import type { ArenaRef } from '../../runtime/actor.ts';
-import { assert, unreachable } from '../../src/model/assert.ts';
-import { epochRefusal } from '../../src/model/epoch-history.ts';
+import { assert, unreachable } from '../../src/base/assert.ts';
+import { NumberMap } from '../../src/base/number-map.ts';
+import { compileFilter } from '../../src/filter/filter.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { compileFilter } from '../../src/model/filter/filter.ts';
 import { FETCH_SESSIONS_MAX, PARTITIONS_PER_REQUEST_MAX, UNSENT_BYTES_MAX } from '../../src/model/limits.ts';
-import { NumberMap } from '../../src/model/number-map.ts';
-import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
+import { epochRefusal } from '../../src/model/topics/epoch-history.ts';
+import { OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { FETCH_PARTITION_BYTES } from '../connection-costs.ts';

@@ -1,5 +1,6 @@
 /** Stores the pauses and rate limits of consumer groups, and deletes them with their groups. */
 
+import { groupLimitRefusal } from '../../src/model/components/ownership.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import {
   GROUP_LIMIT_DOCUMENTS,
@@ -7,8 +8,7 @@ import {
   groupLimitsOf,
   LIMITED_GROUPS_MAX,
   NO_GROUP_LIMITS,
-} from '../../src/model/group-limits.ts';
-import { groupLimitRefusal } from '../../src/model/ownership.ts';
+} from '../../src/model/groups/group-limits.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { documentStep, updateDocument } from './named-queues/parts.ts';
 import { allowanceOf, type Done, NO_HOLDS, type RequestContext } from './request-context.ts';

@@ -1,6 +1,6 @@
 /** Measures the lag of many groups for monitoring. Unlike `describeGroup`, it asks the queue coordinators only once. */
-import { componentsOf } from '../../src/model/components.ts';
-import type { GroupSummary } from '../../src/model/group.ts';
+import { componentsOf } from '../../src/model/components/components.ts';
+import type { GroupSummary } from '../../src/model/groups/group.ts';
 import { lagByTopic } from '../../src/requests/group-lag.ts';
 import type { GroupReading } from '../../src/requests/monitoring.ts';
 import type { RequestOf } from '../../src/requests/request.ts';

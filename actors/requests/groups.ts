@@ -1,12 +1,12 @@
 /** Routes consumer group requests to the group's coordinator, and list requests to all coordinators. */
 
 import { coordinatorOf } from '../../src/core/group/hash.ts';
-import type { Allowance } from '../../src/model/access.ts';
-import { mayBeOwned } from '../../src/model/components.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
+import { accountOf } from '../../src/model/budgets/usage.ts';
+import { mayBeOwned } from '../../src/model/components/components.ts';
+import { groupRefusal, resetMetadata } from '../../src/model/components/ownership.ts';
 import type { Fault, FaultCode, Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
-import { groupRefusal, resetMetadata } from '../../src/model/ownership.ts';
-import { accountOf } from '../../src/model/usage.ts';
 import {
   type CoordinatorRequest,
   type CoordinatorResponse,

@@ -4,7 +4,7 @@ import {
   ROCKETMQ_DEAD_LETTER_PREFIX,
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
-} from '../../src/model/named-queue.ts';
+} from '../../src/model/queues/named-queue.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import { askAllBriefly, queuesIn } from './ask-queue-coordinator.ts';
 import { groupCall } from './groups.ts';

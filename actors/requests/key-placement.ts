@@ -5,14 +5,14 @@
  */
 
 import type { Refused } from '../../runtime/ask.ts';
-import { componentsOf } from '../../src/model/components.ts';
+import { componentsOf } from '../../src/model/components/components.ts';
+import { STORE_SOURCE } from '../../src/model/components/plugins.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
-import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/named-queue.ts';
-import { STORE_SOURCE } from '../../src/model/plugins.ts';
-import type { QueueSettings } from '../../src/model/queue.ts';
-import { isCompacted, type Topic } from '../../src/model/topic.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/queues/named-queue.ts';
+import type { QueueSettings } from '../../src/model/queues/queue.ts';
+import { isCompacted, type Topic } from '../../src/model/topics/topic.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';

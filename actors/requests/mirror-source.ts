@@ -3,8 +3,8 @@
 import type { Unnumbered } from '../../runtime/ask.ts';
 import { AUTH_NAMESPACE } from '../../src/core/access/policy.ts';
 import { anchorOf, toCopyable } from '../../src/core/mirror/batches.ts';
-import { isStateLog, restoreRefusal } from '../../src/model/backup.ts';
-import { componentsOf } from '../../src/model/components.ts';
+import { componentsOf } from '../../src/model/components/components.ts';
+import { matchesTopic, NO_HOOKS, pluginOfGroup, STREAM_POSITION } from '../../src/model/components/plugins.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { FORMATS_DOCUMENTS } from '../../src/model/features.ts';
 import {
@@ -30,9 +30,9 @@ import {
   POSITION,
   type TopicFacts,
 } from '../../src/model/mirror/state.ts';
-import { matchesTopic, NO_HOOKS, pluginOfGroup, STREAM_POSITION } from '../../src/model/plugins.ts';
-import { RELOCATION_LOG } from '../../src/model/queue.ts';
-import { undoEntries, undoEntry } from '../../src/model/undo.ts';
+import { isStateLog, restoreRefusal } from '../../src/model/operations/backup.ts';
+import { undoEntries, undoEntry } from '../../src/model/operations/undo.ts';
+import { RELOCATION_LOG } from '../../src/model/queues/queue.ts';
 import type { LogId } from '../../src/requests/calls/backups.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { actorsInUse } from '../delivery/in-use.ts';

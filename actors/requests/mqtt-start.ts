@@ -1,8 +1,8 @@
 /** Starts MQTT's coordinators before a client of another protocol writes to one of their topics, perhaps a retained message. */
 import type { Result } from '../../src/model/faults.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { RETAINED_SCOPE, START_MQTT } from '../mqtt/contract.ts';
 import { type Asker, askBriefly } from './ask-queue-coordinator.ts';
 import type { RequestServices } from './request-context.ts';

@@ -1,11 +1,12 @@
 /** Passes the administration of MQTT sessions and retained messages to the queue coordinators that own them. */
-import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
+
+import { quoteShort } from '../../src/base/text.ts';
+import { type Action, CLUSTER, type Principal } from '../../src/model/access/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { type MqttQuery, type SessionPage, sessionOrder } from '../../src/model/mqtt/reports.ts';
 import { isFilter } from '../../src/model/mqtt/topics.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
-import { quoteShort } from '../../src/model/text.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import type { MqttReply, MqttRequest } from '../../src/requests/calls/mqtt.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';

@@ -7,7 +7,7 @@ import type { Refused } from '../../runtime/ask.ts';
 import { SKEW_MS_MIN } from '../../runtime/broker-time.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import { gather } from '../messaging/gather.ts';
 import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';

@@ -7,7 +7,7 @@ import type { Refused, Unnumbered } from '../../runtime/ask.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { PartitionReport } from '../../src/requests/calls/topics.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';

@@ -1,11 +1,11 @@
 /** Passes delayed messages through interceptors and schema validation, and forwards requests about plugins and connectors. */
 
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
-import { CLUSTER } from '../../src/model/access.ts';
-import { componentsOf, groupOfPlugin, startCommandOf } from '../../src/model/components.ts';
+import { CLUSTER } from '../../src/model/access/access.ts';
+import { withoutExpiry } from '../../src/model/access/principal.ts';
+import { componentsOf, groupOfPlugin, startCommandOf } from '../../src/model/components/components.ts';
+import { BROKER_ORIGIN, type PluginStatus, withPluginState } from '../../src/model/components/plugins.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { BROKER_ORIGIN, type PluginStatus, withPluginState } from '../../src/model/plugins.ts';
-import { withoutExpiry } from '../../src/model/principal.ts';
 import { type ReplyOf, type RequestOf, rulesOf } from '../../src/requests/request.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 import { denyAfterWait } from './request-guard.ts';

@@ -1,10 +1,10 @@
 /** Finds the coordinators that a queue request is for. */
 
+import { stateRefusal, unreadRefusal } from '../../src/model/components/ownership.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import { stateRefusal, unreadRefusal } from '../../src/model/ownership.ts';
-import { queueProtection } from '../../src/model/protection.ts';
-import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queue.ts';
-import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/trace.ts';
+import { queueProtection } from '../../src/model/operations/protection.ts';
+import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queues/queue.ts';
+import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/queues/trace.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';

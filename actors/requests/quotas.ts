@@ -4,11 +4,11 @@
  * counts only work in the connection actor, not in the produce stage, partitions, coordinators or the socket.
  */
 import { HTTP_CLIENT_ID } from '../../src/model/activity/use.ts';
-import { findApp } from '../../src/model/app.ts';
+import { findApp } from '../../src/model/budgets/app.ts';
+import type { QuotaKind, QuotaLimits } from '../../src/model/budgets/quota.ts';
+import { THROTTLE_MS_MAX, USER_MARK } from '../../src/model/budgets/quota.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Quotas } from '../../src/model/metadata/quotas.ts';
-import type { QuotaKind, QuotaLimits } from '../../src/model/quota.ts';
-import { THROTTLE_MS_MAX, USER_MARK } from '../../src/model/quota.ts';
 import {
   type ControlRequest,
   type RequestOf,

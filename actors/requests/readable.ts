@@ -2,7 +2,7 @@
 import type { Address } from '../../runtime/actor.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
+import { OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { coordinatorAddress } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';

@@ -2,17 +2,17 @@
 
 import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
 import type { BrokerTime } from '../../runtime/broker-time.ts';
-import type { Allowance, Principal } from '../../src/model/access.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
+import type { Allowance, Principal } from '../../src/model/access/access.ts';
 import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import type { AmqpOptions } from '../../src/model/amqp/options.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
+import type { RequestMemory } from '../../src/model/budgets/request-memory.ts';
+import type { RecordOrigin } from '../../src/model/components/plugins.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import type { NodeSettings } from '../../src/model/live-settings.ts';
+import type { NodeSettings } from '../../src/model/metadata/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { RecordOrigin } from '../../src/model/plugins.ts';
-import type { RequestMemory } from '../../src/model/request-memory.ts';
 import { FEW_PARTITIONS } from '../../src/requests/call.ts';
 import type { NodeResources } from '../../src/requests/monitoring.ts';
 import type { CallName, Reply, ReplyOf, Request } from '../../src/requests/request.ts';

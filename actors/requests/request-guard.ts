@@ -1,8 +1,8 @@
 /** Enforces the rights of a call's record on one request, filters its reply and writes its audit entry. */
-import { type Action, CLUSTER, type Principal } from '../../src/model/access.ts';
+import { type Action, CLUSTER, type Principal } from '../../src/model/access/access.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/offsets-topic.ts';
+import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
 import type { Rules } from '../../src/requests/call.ts';
 import type { Need } from '../../src/requests/needs.ts';
 import {

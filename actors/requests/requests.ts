@@ -4,8 +4,8 @@
  */
 
 import type { Address, Context, Down } from '../../runtime/actor.ts';
+import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import { fault } from '../../src/model/faults.ts';
-import { RequestMemory } from '../../src/model/request-memory.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/calls/access.ts';
 import { type ControlRequest, hasLargeResponse, needsMetadata, type RequestOf } from '../../src/requests/request.ts';
 import type { Continuation } from '../messaging/continuation.ts';

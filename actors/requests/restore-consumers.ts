@@ -2,9 +2,14 @@
 
 import { isTopic } from '../../src/core/catalog/restore-checks.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { RESTORE_ACTION, RESTORED_FROM, restoredFromText, standingOf } from '../../src/model/restored-topics.ts';
-import type { Topic } from '../../src/model/topic.ts';
-import { type TopicUndo, undoEntries } from '../../src/model/undo.ts';
+import {
+  RESTORE_ACTION,
+  RESTORED_FROM,
+  restoredFromText,
+  standingOf,
+} from '../../src/model/operations/restored-topics.ts';
+import { type TopicUndo, undoEntries } from '../../src/model/operations/undo.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { restoredOffsets, restoredState } from '../../src/requests/shapes/restored-state.ts';
 import { ValidationContext } from '../../src/requests/shapes/shape.ts';

@@ -4,10 +4,10 @@
  */
 
 import { coordinatorOf } from '../../src/core/group/hash.ts';
-import { componentsOf } from '../../src/model/components.ts';
+import { componentsOf } from '../../src/model/components/components.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import type { ClassicReport, GroupSummary, MemberReport } from '../../src/model/group.ts';
-import { groupLimitsOf } from '../../src/model/group-limits.ts';
+import type { ClassicReport, GroupSummary, MemberReport } from '../../src/model/groups/group.ts';
+import { groupLimitsOf } from '../../src/model/groups/group-limits.ts';
 import type { QueueReply, SingleQueueRequest } from '../../src/requests/calls/queues.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../coordinator/contract.ts';

@@ -1,9 +1,9 @@
 /** Asks the queue coordinators for the members of RocketMQ groups, and for the queues that they pop. */
 
-import { groupBy } from '../../src/model/collections.ts';
+import { groupBy } from '../../src/base/collections.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
-import { isPopQueue } from '../../src/model/named-queue.ts';
-import { coordinatorOfScope, type PartitionQueueRef, type QueueReport } from '../../src/model/queue.ts';
+import { isPopQueue } from '../../src/model/queues/named-queue.ts';
+import { coordinatorOfScope, type PartitionQueueRef, type QueueReport } from '../../src/model/queues/queue.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import type { Member, RegistryCommand } from '../rocketmq/contract.ts';
 import { askAllBriefly, askBriefly, commandResult, queuesIn } from './ask-queue-coordinator.ts';

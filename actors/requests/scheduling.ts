@@ -1,12 +1,12 @@
 /** Routes requests about delayed and repeating messages to their scheduler. */
 
+import { shortCrc32c } from '../../src/base/crc.ts';
 import { delegationOf, onTopic } from '../../src/core/access/indirect.ts';
-import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { shortCrc32c } from '../../src/model/crc.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { Records } from '../../src/model/record.ts';
+import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { Records } from '../../src/records/record.ts';
 import type { ScheduledCount, SchedulingReply, SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { gather } from '../messaging/gather.ts';

@@ -1,6 +1,6 @@
 /** The security services that a connection needs beyond the hooks that all protocols use. */
 import type { Policy } from '../../src/core/access/policy.ts';
-import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access.ts';
+import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access/access.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { AccessReply, AccessRequest } from '../../src/requests/calls/access.ts';
 

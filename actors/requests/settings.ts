@@ -1,9 +1,9 @@
 /** Reads the node's settings, and stores changes of the live ones in the metadata log. */
 
 import { fault } from '../../src/model/faults.ts';
-import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/live-settings.ts';
-import { namesOf } from '../../src/model/topic-defaults.ts';
-import { undoEntry } from '../../src/model/undo.ts';
+import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/metadata/live-settings.ts';
+import { undoEntry } from '../../src/model/operations/undo.ts';
+import { namesOf } from '../../src/model/topics/topic-defaults.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';

@@ -4,11 +4,11 @@
  */
 
 import type { Address, Context } from '../../runtime/actor.ts';
-import type { Allowance } from '../../src/model/access.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { type MetadataRequest, type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';

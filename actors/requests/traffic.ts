@@ -1,10 +1,10 @@
 /** Counts a shard's client traffic by protocol and topic. It reads only the headers of batches. */
 
 import type { ClientTraffic, Target } from '../../src/model/activity/client-traffic.ts';
-import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../src/model/batch.ts';
+import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/activity/metrics.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { type EmitMetric, LATENCY_BOUNDS_MS } from '../../src/model/metrics.ts';
+import { batchEnd, CONTROL_FLAG, readAttributes, readRecordCount } from '../../src/records/batch.ts';
 import type { ReceivedPart } from '../../src/requests/calls/named-queues.ts';
 import type { ProduceReply, ProduceRequest, TopicKey } from '../../src/requests/calls/produce.ts';
 import type { Reply, ReplyOf, Request } from '../../src/requests/request.ts';

@@ -8,13 +8,13 @@ import {
   type Principal,
   type ResourceType,
   type Right,
-} from '../../src/model/access.ts';
+} from '../../src/model/access/access.ts';
 import type { Cause } from '../../src/model/activity/refusals.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
 import { id, type TopicId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import { ENVELOPE_BYTES } from '../../src/model/rocketmq.ts';
-import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import { ENVELOPE_BYTES } from '../../src/model/rocketmq/options.ts';
+import type { Topic, TopicSettings } from '../../src/model/topics/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import { groupOfRetryTopic, TEMPLATE_TOPIC } from '../../src/protocols/rocketmq/names.ts';
 import type { ControlRequest, ReplyOf, RequestOf } from '../../src/requests/request.ts';

@@ -2,9 +2,9 @@
 
 import { ok } from '../../src/model/faults.ts';
 import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
-import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../src/model/rocketmq.ts';
-import type { DocumentNamespace } from '../../src/model/state-kinds.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts';
+import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../src/model/rocketmq/options.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Attributes } from '../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import type { Task } from '../messaging/task.ts';

@@ -1,7 +1,7 @@
 /** The commands of RocketMQ's two coordinator extensions, and the messages that its connections receive. */
 import type { Address } from '../../runtime/actor.ts';
 import type { PublishedMessage } from '../../src/model/message.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 
 /**
  * A consumer group, a producer group, a client that waits for replies, or the connections that pop or pull for a group.

@@ -1,6 +1,7 @@
 /** Compiles the tag and SQL92 expressions of one connection, which clients repeat in every request. */
-import { type Filter as Compiled, compileFilter, FILTER_CHARS_MAX, tagFilter } from '../../src/model/filter/filter.ts';
-import { quoteShort } from '../../src/model/text.ts';
+
+import { quoteShort } from '../../src/base/text.ts';
+import { type Filter as Compiled, compileFilter, FILTER_CHARS_MAX, tagFilter } from '../../src/filter/filter.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 
 const FILTERS_KEPT = 32;

@@ -1,5 +1,5 @@
 /** Creates the handlers of RocketMQ connections. */
-import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
+import type { RocketmqOptions } from '../../src/model/rocketmq/options.ts';
 import type { PushProtocol } from '../connection/push-connection.ts';
 import { GrpcConnection } from './grpc/connection.ts';
 import { RemotingConnection } from './remoting/connection.ts';

@@ -1,10 +1,10 @@
 /** POP consumption, which gRPC consumers also use. A group has one partition queue for each queue of a topic. */
 
+import { fnv1a } from '../../src/base/text.ts';
 import { KIB, WAIT_MS_MAX } from '../../src/model/limits.ts';
 import { contentBytes } from '../../src/model/message.ts';
-import { type Delivery, isRedelivery, type PartitionQueueRef, type Settlement } from '../../src/model/queue.ts';
-import { fnv1a } from '../../src/model/text.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { type Delivery, isRedelivery, type PartitionQueueRef, type Settlement } from '../../src/model/queues/queue.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { deadLetterTopic, type Receipt } from '../../src/protocols/rocketmq/names.ts';
 import type { RequestOf } from '../../src/requests/request.ts';

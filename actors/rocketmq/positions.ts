@@ -8,7 +8,7 @@
  */
 
 import { id, type Offset } from '../../src/model/ids.ts';
-import { coordinatorOfPartition } from '../../src/model/queue.ts';
+import { coordinatorOfPartition } from '../../src/model/queues/queue.ts';
 import { RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';

@@ -5,9 +5,9 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
+import type { HeapCharge } from '../../src/model/budgets/heap-charge.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import type { HeapCharge } from '../../src/model/heap-charge.ts';
 import { GROUP_MEMBERS_MAX } from '../../src/model/limits.ts';
 import type { ExtensionHost, QueueExtension } from '../queue-coordinator/extension.ts';
 import {

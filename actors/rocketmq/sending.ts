@@ -1,7 +1,7 @@
 /** Sends and recalls messages, for remoting and gRPC. */
 import type { NewMessage, PublishOutcome } from '../../src/model/message.ts';
-import { parseHandle, type ScheduleHandle } from '../../src/model/schedule.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { parseHandle, type ScheduleHandle } from '../../src/model/queues/schedule.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { invalid, RocketmqError, succeeded } from '../../src/protocols/rocketmq/errors.ts';
 import { parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { messageTypeOf } from '../../src/protocols/rocketmq/grpc/messages.ts';

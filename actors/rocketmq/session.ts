@@ -1,16 +1,16 @@
 /** What a remoting and a gRPC connection have in common: logins, limits on requests in flight, and batched I/O. */
 
 import type { Message } from '../../runtime/actor.ts';
-import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access.ts';
+import { type Credentials, originOf, type Principal, type Security } from '../../src/model/access/access.ts';
+import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import type { Result } from '../../src/model/faults.ts';
-import { groupLimitsOf } from '../../src/model/group-limits.ts';
+import { groupLimitsOf } from '../../src/model/groups/group-limits.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { IDLE_MS_MAX, KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../../src/model/message.ts';
-import { joinSmall } from '../../src/model/payload.ts';
-import { RequestMemory } from '../../src/model/request-memory.ts';
-import type { RocketmqOptions } from '../../src/model/rocketmq.ts';
+import type { RocketmqOptions } from '../../src/model/rocketmq/options.ts';
 import { errorOf, RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
+import { joinSmall } from '../../src/records/payload.ts';
 import type { ControlRequest, ReplyOf } from '../../src/requests/request.ts';
 import type { PushConnection } from '../connection/push-connection.ts';
 import type { PublishReceiver } from '../connection/push-publishes.ts';

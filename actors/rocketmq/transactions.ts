@@ -1,10 +1,10 @@
 /** Transactional messages, for remoting and gRPC. */
 
 import { onTopic } from '../../src/core/access/indirect.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
 import { INT32_MAX, parseInteger } from '../../src/protocols/rocketmq/fields.ts';
 import { fromRecord, type RocketMessage } from '../../src/protocols/rocketmq/records.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
 import type { HalfMessageId } from '../../src/requests/calls/scheduling.ts';
 import type { Task } from '../messaging/task.ts';
 import { freshUuid } from '../uuid.ts';

@@ -1,5 +1,6 @@
 /** Serves the scheduling requests of one tenure, and runs its delivery and cleaning. */
 
+import { unreachable } from '../../src/base/assert.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { Review } from '../../src/core/access/review.ts';
 import { checkDueTime, type Measure, measureRecords } from '../../src/core/delivery/schedule/admission.ts';
@@ -7,14 +8,13 @@ import { ENTRY_BYTES } from '../../src/core/delivery/schedule/due-index.ts';
 import type { Receipt, Target } from '../../src/core/delivery/schedule/schedule.ts';
 import { seenBytes } from '../../src/core/delivery/schedule/seen-ids.ts';
 import { ENDED_USER } from '../../src/core/delivery/schedule/senders.ts';
-import { storageRefusal } from '../../src/model/app-storage.ts';
-import { unreachable } from '../../src/model/assert.ts';
-import type { ReviewQuery } from '../../src/model/delegations.ts';
+import type { ReviewQuery } from '../../src/model/access/delegations.ts';
+import { storageRefusal } from '../../src/model/budgets/app-storage.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/schedule.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/queues/schedule.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';

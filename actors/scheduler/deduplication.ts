@@ -2,7 +2,7 @@
 import { type SeenRow, seenBytes } from '../../src/core/delivery/schedule/seen-ids.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
-import type { ScheduleHandle } from '../../src/model/schedule.ts';
+import type { ScheduleHandle } from '../../src/model/queues/schedule.ts';
 import { showTime } from '../../src/model/units.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import type { SchedulerLimits } from './contract.ts';

@@ -8,21 +8,21 @@
  */
 
 import type { Timer } from '../../runtime/actor.ts';
+import { assert } from '../../src/base/assert.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { storedEntries, type Target, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
 import { ENDED_USER } from '../../src/core/delivery/schedule/senders.ts';
-import type { Delegation } from '../../src/model/access.ts';
-import { assert } from '../../src/model/assert.ts';
-import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { stampTime } from '../../src/model/batch-policy.ts';
-import { brokerProducerId } from '../../src/model/broker-producer.ts';
+import type { Delegation } from '../../src/model/access/access.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type ProducerEpoch, type TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { isDeferred } from '../../src/model/mirror/state.ts';
-import type { DueKey } from '../../src/model/schedule.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { DueKey } from '../../src/model/queues/schedule.ts';
+import { brokerProducerId } from '../../src/model/topics/broker-producer.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
+import { stampTime } from '../../src/records/batch-policy.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
 import type { PayloadLog } from './payload-log.ts';

@@ -5,15 +5,15 @@
 
 import type { Repeat } from '../../src/core/delivery/schedule/repeats.ts';
 import { type Target, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
-import { absorbedPartition } from '../../src/model/absorption.ts';
-import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { Records } from '../../src/model/record.ts';
-import { HELD } from '../../src/model/schedule.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import { absorbedPartition } from '../../src/model/operations/absorption.ts';
+import { HELD } from '../../src/model/queues/schedule.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { Records } from '../../src/records/record.ts';
 import type { SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { runTask, type Task, wait } from '../messaging/task.ts';

@@ -1,9 +1,9 @@
 /** Logs stored payloads as waiting messages. */
 
+import { assert } from '../../src/base/assert.ts';
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { storedEntries, type TargetId } from '../../src/core/delivery/schedule/schedule.ts';
-import type { Delegation } from '../../src/model/access.ts';
-import { assert } from '../../src/model/assert.ts';
+import type { Delegation } from '../../src/model/access/access.ts';
 import { FIRST_GUEST_ID, schedulerOf } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { Tenure } from './tenure.ts';

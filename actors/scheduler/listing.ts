@@ -2,8 +2,8 @@
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { type Target, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
-import { hashKey } from '../../src/model/key-hash.ts';
 import { KIB } from '../../src/model/limits.ts';
+import { hashKey } from '../../src/records/key-hash.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PayloadLog } from './payload-log.ts';
 import type { Tenure } from './tenure.ts';

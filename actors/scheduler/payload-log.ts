@@ -2,15 +2,15 @@
 
 import type { DueEntry } from '../../src/core/delivery/schedule/due-index.ts';
 import { storedEntries, takeEntries } from '../../src/core/delivery/schedule/schedule.ts';
-import { BATCH_HEADER_BYTES, batchesIn } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { eraseWithinMsOf, isRoundDue, ROUND_MS_MIN } from '../../src/model/erasure.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { headerNumber } from '../../src/model/properties.ts';
-import { Records } from '../../src/model/record.ts';
-import { TIMESTAMP_HEADER } from '../../src/model/schedule.ts';
+import { TIMESTAMP_HEADER } from '../../src/model/queues/schedule.ts';
+import { eraseWithinMsOf, isRoundDue, ROUND_MS_MIN } from '../../src/model/topics/erasure.ts';
+import { BATCH_HEADER_BYTES, batchesIn } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { headerNumber } from '../../src/records/properties.ts';
+import { Records } from '../../src/records/record.ts';
 import type { Tenure } from './tenure.ts';
 
 type Payload = Pick<Records, 'key' | 'value' | 'headers'>;

@@ -4,22 +4,18 @@
  */
 
 import type { Timer } from '../../runtime/actor.ts';
+import { assert } from '../../src/base/assert.ts';
+import { quoteShort } from '../../src/base/text.ts';
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import type { Review } from '../../src/core/access/review.ts';
 import { measureRecords } from '../../src/core/delivery/schedule/admission.ts';
 import { type Repeat, type RepeatId, repeatBytes } from '../../src/core/delivery/schedule/repeats.ts';
-import { storageRefusal } from '../../src/model/app-storage.ts';
-import { assert } from '../../src/model/assert.ts';
-import { BATCH_HEADER_BYTES } from '../../src/model/batch.ts';
-import { BatchBuilder, recordBytesMax } from '../../src/model/batch-builder.ts';
+import { storageRefusal } from '../../src/model/budgets/app-storage.ts';
+import { stateRefusal } from '../../src/model/components/ownership.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
-import { partitionOfKey } from '../../src/model/key-hash.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type MessageContent } from '../../src/model/message.ts';
-import { stateRefusal } from '../../src/model/ownership.ts';
-import { textHeader } from '../../src/model/properties.ts';
-import { type RecordHeader, Records } from '../../src/model/record.ts';
 import {
   type NextTick,
   REPEAT_HEADER,
@@ -27,10 +23,14 @@ import {
   REPEATS_PER_PAGE_MAX,
   type RepeatTiming,
   repeatBytesMax,
-} from '../../src/model/repeat.ts';
-import { HELD } from '../../src/model/schedule.ts';
-import { quoteShort } from '../../src/model/text.ts';
-import type { Topic } from '../../src/model/topic.ts';
+} from '../../src/model/queues/repeat.ts';
+import { HELD } from '../../src/model/queues/schedule.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
+import { BatchBuilder, recordBytesMax } from '../../src/records/batch-builder.ts';
+import { partitionOfKey } from '../../src/records/key-hash.ts';
+import { textHeader } from '../../src/records/properties.ts';
+import { type RecordHeader, Records } from '../../src/records/record.ts';
 import type { RepeatReport, RepeatsReply } from '../../src/requests/calls/scheduling.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { noteRefusal } from '../delivery/refusals.ts';

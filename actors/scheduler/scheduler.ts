@@ -11,14 +11,14 @@
  */
 
 import type { Actor, Address, Context, Message } from '../../runtime/actor.ts';
+import { assert } from '../../src/base/assert.ts';
 import { decodeScheduleRecord, type ScheduleRecord } from '../../src/core/delivery/schedule/schedule.ts';
-import { assert } from '../../src/model/assert.ts';
-import { eraseWithinMsOf } from '../../src/model/erasure.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import type { CompileCron } from '../../src/model/repeat.ts';
+import type { CompileCron } from '../../src/model/queues/repeat.ts';
+import { eraseWithinMsOf } from '../../src/model/topics/erasure.ts';
 import type { SchedulingReply } from '../../src/requests/calls/scheduling.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
 import { markInUse } from '../delivery/in-use.ts';

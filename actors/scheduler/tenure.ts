@@ -5,15 +5,15 @@
 
 import type { Context, Timer } from '../../runtime/actor.ts';
 import type { Unnumbered } from '../../runtime/ask.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { Schedule, type ScheduleRecord } from '../../src/core/delivery/schedule/schedule.ts';
-import type { Security } from '../../src/model/access.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { Security } from '../../src/model/access/access.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
+import { HeapCharge } from '../../src/model/budgets/heap-charge.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
-import { HeapCharge } from '../../src/model/heap-charge.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
-import type { CompileCron } from '../../src/model/repeat.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { CompileCron } from '../../src/model/queues/repeat.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';

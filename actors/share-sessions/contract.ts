@@ -1,7 +1,7 @@
 /** The request and response of the actor that keeps share sessions. */
 import type { Address } from '../../runtime/actor.ts';
-import type { Allowance } from '../../src/model/access.ts';
-import type { SessionOutcome, SessionStep } from '../../src/model/share-group.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
+import type { SessionOutcome, SessionStep } from '../../src/model/groups/share-group.ts';
 
 export interface ShareSessionRequest {
   readonly type: 'shareSession';

@@ -5,7 +5,7 @@
  */
 import type { Actor, Context, Down } from '../../runtime/actor.ts';
 import { ShareSessions } from '../../src/core/group/share-sessions.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import type { ShareSessionRequest, ShareSessionResponse } from './contract.ts';
 
 type Inbox = ShareSessionRequest | Down;

@@ -12,15 +12,15 @@
 
 import type { Address, Context, Down, Message } from '../../runtime/actor.ts';
 import type { Continuation, Unnumbered } from '../../runtime/ask.ts';
-import { assert, unreachable } from '../../src/model/assert.ts';
-import { isPinned, isRestoring, restoreRefusal } from '../../src/model/backup.ts';
-import { isRoundDue } from '../../src/model/erasure.ts';
+import { assert, unreachable } from '../../src/base/assert.ts';
 import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { LogOwner } from '../../src/model/metadata/state-kinds.ts';
 import { adoptionTokenOf } from '../../src/model/mirror/state.ts';
-import type { LogOwner } from '../../src/model/state-kinds.ts';
+import { isPinned, isRestoring, restoreRefusal } from '../../src/model/operations/backup.ts';
+import { isRoundDue } from '../../src/model/topics/erasure.ts';
 import { type MetadataChanged, type MetadataRequest, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Settled, StateProposals } from './proposals.ts';

@@ -2,7 +2,7 @@
  * The write queue of a state log. Packs proposed records into batches, keeps one batch in flight, holds callbacks until
  * their records commit, and decides when to write a snapshot.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { type Packed, packSteps, type StateCodec, snapshotBatches } from './record.ts';

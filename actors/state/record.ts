@@ -2,12 +2,13 @@
  * The disk format of state logs. Each state record is one Kafka record whose value is the msgpack of `[format, marker,
  * record]`. A snapshot is a run of ordinary records between a begin and an end marker, so it needs no separate format.
  */
-import { BATCH_HEADER_BYTES, batchesIn, readMaxTimestamp } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import type { Crc32c } from '../../src/model/crc.ts';
+
+import type { Crc32c } from '../../src/base/crc.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { Records } from '../../src/model/record.ts';
+import { BATCH_HEADER_BYTES, batchesIn, readMaxTimestamp } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { Records } from '../../src/records/record.ts';
 
 /** The msgpack and checksum implementations, injected at node startup. */
 export interface StateCodec {

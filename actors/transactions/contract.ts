@@ -2,8 +2,8 @@
 
 import type { Address } from '../../runtime/actor.ts';
 import type { End, Join, Joined, Open, Writer } from '../../src/core/transaction/decide.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import type { Result } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
 import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';

@@ -6,6 +6,8 @@
  */
 
 import type { Actor, Address, Context, Drain, Timer } from '../../runtime/actor.ts';
+import { unreachable } from '../../src/base/assert.ts';
+import { takeNext } from '../../src/base/take-next.ts';
 import { ConnectionGuards } from '../../src/core/transaction/connection-guards.ts';
 import {
   type Decision,
@@ -20,10 +22,8 @@ import {
 import { decodeTransactionRecord, type TransactionRecord } from '../../src/core/transaction/record.ts';
 import type { Transaction } from '../../src/core/transaction/transaction.ts';
 import { Transactions } from '../../src/core/transaction/transactions.ts';
-import { unreachable } from '../../src/model/assert.ts';
 import { type Fault, failed, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
-import { takeNext } from '../../src/model/take-next.ts';
 import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';

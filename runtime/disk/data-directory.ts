@@ -5,7 +5,7 @@
 import * as fs from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { crc32 } from 'node:zlib';
-import { checkedText, readChecked } from '../../src/model/checked-text.ts';
+import { checkedText, readChecked } from '../../src/base/checked-text.ts';
 import { FOLDER_FORMAT } from '../../src/model/features.ts';
 import type { Clock, Random } from '../ports.ts';
 import { isFull, isVolumeFailure } from './disk-error.ts';

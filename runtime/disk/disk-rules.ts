@@ -2,7 +2,7 @@
  * Argument checks shared by the real and simulated disks: paths stay inside the data folder and direct I/O is
  * aligned. Symbolic links are not resolved, because only the operator can create them.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 
 /** Backslash and colon are special on Windows, and NUL would truncate the path in a system call. */

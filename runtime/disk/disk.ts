@@ -1,7 +1,7 @@
 /** Implements the disk port with node:fs callbacks on libuv's thread pool. All paths are inside the data folder. */
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 import type { Disk, DiskEntry, DiskFile, DiskSpace, Done, DoneWith, OpenOptions } from '../ports.ts';
 import { Replacements } from './atomic-replace.ts';

@@ -11,7 +11,7 @@ import * as fs from 'node:fs';
 import { constants, hostname } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { tryParseJson } from '../../src/model/json.ts';
+import { tryParseJson } from '../../src/base/json.ts';
 import { bootId } from './boot-id.ts';
 import { fromErrno } from './disk-error.ts';
 import { deadlineAfter, type WriteFence } from './write-fence.ts';

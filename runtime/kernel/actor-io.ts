@@ -2,7 +2,7 @@
  * Adapts the disk and network ports for actors. Each completion becomes a message, and each file, socket and pending
  * operation is tracked. If the actor has ended, the completion is dropped and anything it opened is closed.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { ActorDisk, ActorNetwork, Message, Sent } from '../actor.ts';
 import type {
   Disk,

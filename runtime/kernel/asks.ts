@@ -1,9 +1,9 @@
 /** Implements `Asker` for one incarnation of an actor. */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
+import { NumberMap } from '../../src/base/number-map.ts';
+import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import type { Fault } from '../../src/model/faults.ts';
-import type { HeapBudget } from '../../src/model/heap-account.ts';
-import { NumberMap } from '../../src/model/number-map.ts';
 import type { Address, ArenaRef, Down, Message, Timer } from '../actor.ts';
 import { type Answer, type Continuation, downFault, lateFault, type OpenAsks, type Refused } from '../ask.ts';
 import type { KernelContext, KernelRouter } from './host.ts';

@@ -7,7 +7,7 @@
  *                             └────▶ gone
  */
 
-import { assert, FatalError } from '../../src/model/assert.ts';
+import { assert, FatalError } from '../../src/base/assert.ts';
 import type { Actor, ActorSummary, ActorVisitor, Address, Down, Drain, Kind, Message } from '../actor.ts';
 import { asKernelRef } from '../memory/arena-ref.ts';
 import type { TimerHandle } from '../ports.ts';

@@ -1,6 +1,6 @@
 /** Implements `Context` for one incarnation of an actor. It cannot be used after that incarnation ends. */
 
-import { AssertionError } from '../../src/model/assert.ts';
+import { AssertionError } from '../../src/base/assert.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type {

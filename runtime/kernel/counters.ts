@@ -4,7 +4,7 @@
  *
  * A slot is a float64: exact up to 2^53, and written without tearing on 64-bit CPUs.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { CounterName, Counters, GaugeName } from '../ports.ts';
 
 export interface CounterDefinition {

@@ -2,7 +2,7 @@
  * An actor's two message queues (lanes). The request lane has a fixed limit. The reply lane has priority and is bounded
  * by the actor's own outstanding requests. Both are circular arrays, so there is no allocation per message.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Address, Message } from '../actor.ts';
 
 const SLOTS_FIRST = 4;

@@ -3,7 +3,7 @@
  * it ends, timers, sockets and listeners are closed immediately. Memory and files are released after all pending I/O
  * completes.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Message, Timer } from '../actor.ts';
 import type { KernelArenaRef, RefKeeper } from '../memory/arena-ref.ts';
 import type { Clock, DiskFile, Listening, Ports, Socket, TimerHandle } from '../ports.ts';

@@ -6,7 +6,7 @@
  * `receive` always runs inside a turn. A socket's callback may make calls, and other I/O callbacks only enqueue messages.
  */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { NodeId, ShardId } from '../../src/model/ids.ts';
 import type { ActorSummary, ActorVisitor, Address, Kind, Message, Tree } from '../actor.ts';
 import { nameOf, type Placement, Placements } from '../address.ts';

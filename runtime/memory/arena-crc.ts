@@ -9,7 +9,7 @@
  *
  *     scratch:  last 5,888 bytes of earlier rounds | current round (16 KiB) | remaining bytes
  */
-import type { Crc32c } from '../../src/model/crc.ts';
+import type { Crc32c } from '../../src/base/crc.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { foldingCode, STEP_BYTES } from './arena-crc-code.ts';
 import type { ArenaMemory, SharedMemory } from './arena-memory.ts';

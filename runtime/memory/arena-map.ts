@@ -1,5 +1,5 @@
 /** One shard's view of all arenas. Converts references to and from the descriptors that are sent between shards. */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { ArenaRef } from '../actor.ts';
 import type { Arena } from './arena.ts';
 import { type ArenaMemory, type RefDescriptor, Table } from './arena-memory.ts';

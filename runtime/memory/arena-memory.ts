@@ -8,7 +8,7 @@
  * A slot is a run of 4 KiB blocks, identified by its first block. The per-shard counts let the owner reclaim the
  * references of a dead shard. A reference counts as the receiver's once it is sent, so unread messages are covered too.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
 
 const INCARNATION = 0;

@@ -1,5 +1,5 @@
 /** The kernel's implementation of `ArenaRef`. */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { ArenaRef } from '../actor.ts';
 
 /** Tracks an actor's references so that they can be released if it crashes. */

@@ -3,9 +3,9 @@
  * allocates, but any shard may retain and release. It picks the lowest free address and never returns memory to the OS,
  * which avoids page faults. Allocations smaller than a block share a 16-block slab.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
+import { NumberMap } from '../../src/base/number-map.ts';
 import { BLOCK_BYTES } from '../../src/model/limits.ts';
-import { NumberMap } from '../../src/model/number-map.ts';
 import { type ArenaMemory, FREED, HEADER_WORDS, NONE, Table, WAITS } from './arena-memory.ts';
 import { KernelArenaRef, type RefSource } from './arena-ref.ts';
 

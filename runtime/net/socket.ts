@@ -6,7 +6,7 @@
 
 import { writeSync, writevSync } from 'node:fs';
 import { Socket as NetSocket, type OnReadOpts, type Server, type SocketConstructorOpts } from 'node:net';
-import { UNKNOWN_ADDRESS } from '../../src/model/address-range.ts';
+import { UNKNOWN_ADDRESS } from '../../src/base/address-range.ts';
 import { KIB } from '../../src/model/limits.ts';
 import type { Done, Socket, SocketHandlers } from '../ports.ts';
 import { sentBytesOf } from './send-progress.ts';

@@ -4,7 +4,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { createSecureContext, type Server, TLSSocket } from 'node:tls';
-import { decodePem } from '../../src/model/text-file.ts';
+import { decodePem } from '../../src/base/text-file.ts';
 import type { TlsFiles } from '../ports.ts';
 
 /** Polling also notices the symlink swaps of Kubernetes secrets, which file watchers miss. */

@@ -4,9 +4,9 @@
  */
 import { writeSync } from 'node:fs';
 import type { Logger as Pino, LoggerOptions as PinoOptions } from 'pino';
-import { citedIn } from '../../src/model/manual.ts';
-import { fileUrlOf } from '../../src/model/manual-file.ts';
-import { printable } from '../../src/model/printable.ts';
+import { printable } from '../../src/base/printable.ts';
+import { citedIn } from '../../src/model/manual/manual.ts';
+import { fileUrlOf } from '../../src/model/manual/manual-file.ts';
 import { lazyPackage } from '../lazy-package.ts';
 import type { Logger } from '../ports.ts';
 

@@ -1,6 +1,6 @@
 /** The real random source: Math.random for numbers, and the cryptographic generator for bytes. */
 import { randomBytes } from 'node:crypto';
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Random } from '../ports.ts';
 
 export class NodeRandom implements Random {

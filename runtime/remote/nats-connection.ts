@@ -1,6 +1,6 @@
 /** A NATS client connection. It holds what is published during its first attempt, but not while it reconnects on demand. */
 import { isIP } from 'node:net';
-import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
+import { formatHostPort, parseHostPort } from '../../src/base/host-port.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { limitedLookup } from './host-lookups.ts';
 import { type NatsClient as Client, type ConnectionOptions, connect, Events, lagMsOf, publish } from './nats-client.ts';

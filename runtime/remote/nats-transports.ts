@@ -1,5 +1,5 @@
 /** The two NATS implementations of the peer transport: through external servers, and directly between shards. */
-import { formatHostPort, parseHostPort } from '../../src/model/host-port.ts';
+import { formatHostPort, parseHostPort } from '../../src/base/host-port.ts';
 import { type Pem, pemOf, watchCertificates } from '../net/tls.ts';
 import type { TlsFiles } from '../ports.ts';
 import { type Endpoint, type EndpointOptions, listenForPeers } from './embedded-endpoint.ts';

@@ -1,5 +1,5 @@
 /** A link's outgoing byte stream, written straight into reusable frames to spare the garbage collector. */
-import { copyBytes } from '../../src/model/copy.ts';
+import { copyBytes } from '../../src/base/copy.ts';
 import { FRAME_HEADER_BYTES } from './frame.ts';
 import { PEER_FRAME_BYTES_MAX } from './peer-transport.ts';
 

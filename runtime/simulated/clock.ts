@@ -2,7 +2,7 @@
  * A manually advanced clock. Callbacks run in deadline order, with ties in scheduling order. Tests can make the wall
  * clock jump without affecting monotonic time.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Clock, TimerHandle } from '../ports.ts';
 
 /** More callbacks than this at one instant are treated as an infinite loop. */

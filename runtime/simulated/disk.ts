@@ -2,8 +2,8 @@
  * A deterministic in-memory disk with fault injection. Operations have latency and complete out of order. A power loss
  * can drop unsynced data and directory changes, or tear writes at sector boundaries.
  */
-import { assert } from '../../src/model/assert.ts';
-import { join } from '../../src/model/copy.ts';
+import { assert } from '../../src/base/assert.ts';
+import { join } from '../../src/base/copy.ts';
 import { BLOCK_BYTES, GIB } from '../../src/model/limits.ts';
 import { Replacements } from '../disk/atomic-replace.ts';
 import { diskError } from '../disk/disk-error.ts';

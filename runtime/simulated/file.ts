@@ -1,5 +1,5 @@
 /** An open file on the simulated disk. As on the real disk, closing waits for pending operations. */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Disk, DiskFile, OpenOptions } from '../ports.ts';
 import type { Inode } from './inode.ts';
 

@@ -1,5 +1,5 @@
 /** A seeded generator that yields the same sequence on every machine. It is not cryptographically secure. */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Random } from '../ports.ts';
 
 const TWO_32 = 2 ** 32;

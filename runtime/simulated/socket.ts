@@ -2,7 +2,7 @@
  * One end of a simulated TCP connection: ordered segments of random size, a flow-control window, FIN, reset and
  * timeout. network.ts controls latency and partitions.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Done, Socket, SocketHandlers, TimerHandle } from '../ports.ts';
 import type { SimulatedClock } from './clock.ts';
 import type { SeededRandom } from './random.ts';

@@ -3,7 +3,7 @@
  * production. A shard can be killed between any two messages and then replaced.
  */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
 import type { Tree } from '../actor.ts';
 import type { CreateRemote } from '../kernel/remote.ts';

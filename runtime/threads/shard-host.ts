@@ -3,7 +3,7 @@
  * The supervision tree is imported by URL because functions cannot be posted to a worker.
  */
 
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { id, type NodeId, type ShardId } from '../../src/model/ids.ts';
 import type { Address, Message, Tree } from '../actor.ts';
 import { BRIDGE, type BridgeCall, refusal } from '../bridge.ts';

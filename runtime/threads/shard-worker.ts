@@ -1,6 +1,6 @@
 /** Runs one shard in a worker thread. An uncaught exception ends the thread, and the main thread replaces it. */
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { SharedMemory } from '../memory/arena-memory.ts';
 import { buffersCollector } from './collector.ts';
 import { exposeControl } from './control.ts';

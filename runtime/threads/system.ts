@@ -12,7 +12,7 @@
  */
 
 import { setTimeout } from 'node:timers/promises';
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { Address, Message, Supervision } from '../actor.ts';
 import { refusal } from '../bridge.ts';

@@ -3,9 +3,9 @@
  * the fields refer to their places in it. Consecutive messages with the same payloads, as a fan-out sends them, share
  * that arena reference and the receiver's one copy of it.
  */
-import { readUint32, writeInt32 } from '../../src/model/bytes.ts';
-import { copyBytes } from '../../src/model/copy.ts';
-import { copyOf } from '../../src/model/payload.ts';
+import { readUint32, writeInt32 } from '../../src/base/bytes.ts';
+import { copyBytes } from '../../src/base/copy.ts';
+import { copyOf } from '../../src/records/payload.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { KernelArenaRef } from '../memory/arena-ref.ts';
 

@@ -15,13 +15,13 @@
  */
 
 import { Decoder, Encoder, ExtensionCodec } from '@msgpack/msgpack';
-import { assert } from '../../src/model/assert.ts';
-import { copyBytes } from '../../src/model/copy.ts';
+import { assert } from '../../src/base/assert.ts';
+import { copyBytes } from '../../src/base/copy.ts';
+import { readAscii } from '../../src/base/recent-text.ts';
+import { writeUtf8 } from '../../src/base/text.ts';
 import { id, type NodeId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { copyOf, isPayload } from '../../src/model/payload.ts';
-import { readAscii } from '../../src/model/recent-text.ts';
-import { writeUtf8 } from '../../src/model/text.ts';
+import { copyOf, isPayload } from '../../src/records/payload.ts';
 import type { Address, ArenaRef, Message } from '../actor.ts';
 import type { ArenaMap } from '../memory/arena-map.ts';
 import type { RefDescriptor } from '../memory/arena-memory.ts';

@@ -10,8 +10,8 @@
  * sender's arena, and only a reference to them crosses the ring.
  */
 
-import { readInt16, readInt32, writeInt16, writeInt32 } from '../../src/model/bytes.ts';
-import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../src/model/recent-text.ts';
+import { readInt16, readInt32, writeInt16, writeInt32 } from '../../src/base/bytes.ts';
+import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../src/base/recent-text.ts';
 
 const SMALL_INTEGER_MAX = 199;
 const NULL = 200;

@@ -1,5 +1,5 @@
 /** A single-threaded stand-in for ring.ts with the same ordering and back-pressure, for tests and the simulator. */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 import { Fifo } from '../kernel/mailbox.ts';
 import type { RecordReader, RecordWriter } from './link.ts';
 

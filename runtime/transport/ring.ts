@@ -8,7 +8,7 @@
  *
  * Positions are byte counts modulo 2^32. The capacity is a power of two, so their difference is the space in use.
  */
-import { assert } from '../../src/model/assert.ts';
+import { assert } from '../../src/base/assert.ts';
 
 const WRITTEN = 0;
 const READ = 16;

@@ -3,19 +3,19 @@
  * filled again, or stays as it is because the cluster still has its records at the same offsets. Planning changes nothing.
  */
 
+import { quoteShort } from '../base/text.ts';
 import { CallboardError } from '../client/index.ts';
-import type { Standing } from '../model/backup.ts';
-import { componentsOf } from '../model/components.ts';
-import { type Dependent, droppedFor, foldDependents, handlesMessages } from '../model/dependents.ts';
-import { eraseWithinMsOf } from '../model/erasure.ts';
+import { componentsOf } from '../model/components/components.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { Impact } from '../model/impact.ts';
-import { consumerText, countText, messagesText } from '../model/impact-text.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
-import { retryTopicOf } from '../model/named-queue.ts';
-import { existsText, restoredBefore } from '../model/restored-topics.ts';
-import { quoteShort } from '../model/text.ts';
-import { isCompacted, type Topic } from '../model/topic.ts';
+import type { Standing } from '../model/operations/backup.ts';
+import { type Dependent, droppedFor, foldDependents, handlesMessages } from '../model/operations/dependents.ts';
+import type { Impact } from '../model/operations/impact.ts';
+import { consumerText, countText, messagesText } from '../model/operations/impact-text.ts';
+import { existsText, restoredBefore } from '../model/operations/restored-topics.ts';
+import { retryTopicOf } from '../model/queues/named-queue.ts';
+import { eraseWithinMsOf } from '../model/topics/erasure.ts';
+import { isCompacted, type Topic } from '../model/topics/topic.ts';
 import type { BackedUpQueue } from './contents.ts';
 import { type Consumer, keyOf, repeatsOf } from './repeats.ts';
 import { groupOfState, holdsChangesFor, planRewind, type Rewind, rewoundGroups } from './rewind.ts';

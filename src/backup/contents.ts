@@ -1,5 +1,6 @@
 /** Reads a backup's topics, and replays its state logs to find who consumed them and how far. */
 
+import { appendTo } from '../base/collections.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
 import { PartitionBacklog } from '../core/delivery/backlog.ts';
 import { Page, type Piece } from '../core/delivery/index/page.ts';
@@ -10,9 +11,7 @@ import { decodeScheduleRecord, Schedule } from '../core/delivery/schedule/schedu
 import { Groups } from '../core/group/groups.ts';
 import { partitionOf, topicOf } from '../core/group/partition-sets.ts';
 import { decodeGroupRecord } from '../core/group/record.ts';
-import { appendTo } from '../model/collections.ts';
-import type { Dependent } from '../model/dependents.ts';
-import { HeapBudget } from '../model/heap-account.ts';
+import { HeapBudget } from '../model/budgets/heap-account.ts';
 import {
   FIRST_SCHEDULER_PARTITION,
   GROUP_PARTITIONS,
@@ -21,11 +20,17 @@ import {
   SCHEDULER_PARTITIONS,
   type TopicId,
 } from '../model/ids.ts';
-import { resultsTopicOf } from '../model/job.ts';
-import { hasOutcomeName } from '../model/kept-jobs.ts';
 import type { Documents } from '../model/metadata/documents.ts';
-import { FIRST_QUEUE_PARTITION, type IndexedQueueRef, QUEUE_PARTITIONS, RELOCATION_LOG } from '../model/queue.ts';
-import { isInternal, type Topic } from '../model/topic.ts';
+import type { Dependent } from '../model/operations/dependents.ts';
+import { resultsTopicOf } from '../model/queues/job.ts';
+import { hasOutcomeName } from '../model/queues/kept-jobs.ts';
+import {
+  FIRST_QUEUE_PARTITION,
+  type IndexedQueueRef,
+  QUEUE_PARTITIONS,
+  RELOCATION_LOG,
+} from '../model/queues/queue.ts';
+import { isInternal, type Topic } from '../model/topics/topic.ts';
 import type { BackedUpLog, Manifest } from './manifest.ts';
 import type { Target } from './target.ts';
 import { bytesOf, committingProducers } from './topic-copy.ts';

@@ -1,17 +1,17 @@
 /** Creates a backup: pins the logs, takes a cut, and copies what the previous backup lacks. */
 
 import { randomBytes } from 'node:crypto';
+import { quoteShort } from '../base/text.ts';
 import { crc32c } from '../client/checksum.ts';
 import { CallboardError } from '../client/index.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
-import { PIN_MS } from '../model/backup.ts';
-import { batchesIn, hasValidCrc, readBaseOffset, readNextOffset, readRecordCount } from '../model/batch.ts';
-import { eraseWithinMsOf } from '../model/erasure.ts';
 import { id as brand } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
-import { quoteShort } from '../model/text.ts';
-import { isCompacted, isInternal, type Topic } from '../model/topic.ts';
+import { PIN_MS } from '../model/operations/backup.ts';
+import { eraseWithinMsOf } from '../model/topics/erasure.ts';
+import { isCompacted, isInternal, type Topic } from '../model/topics/topic.ts';
+import { batchesIn, hasValidCrc, readBaseOffset, readNextOffset, readRecordCount } from '../records/batch.ts';
 import type { Cut } from '../requests/calls/backups.ts';
 import type { ReplyOf } from '../requests/request.ts';
 import { sha256 } from './cipher.ts';

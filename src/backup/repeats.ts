@@ -7,11 +7,11 @@
 
 import { onCode } from '../client/errors.ts';
 import { CallboardError } from '../client/index.ts';
-import { componentsOf, consumesTopic } from '../model/components.ts';
-import { type Dependent, handlesMessages, NO_ANSWER } from '../model/dependents.ts';
-import { consumerText } from '../model/impact-text.ts';
-import { definitionOf } from '../model/named-queue.ts';
-import type { Topic } from '../model/topic.ts';
+import { componentsOf, consumesTopic } from '../model/components/components.ts';
+import { type Dependent, handlesMessages, NO_ANSWER } from '../model/operations/dependents.ts';
+import { consumerText } from '../model/operations/impact-text.ts';
+import { definitionOf } from '../model/queues/named-queue.ts';
+import type { Topic } from '../model/topics/topic.ts';
 import type { RequestOf } from '../requests/request.ts';
 import type { Contents } from './contents.ts';
 import { call, pause, type Run } from './run.ts';

@@ -3,13 +3,13 @@
  * unless the cluster has never had them. Otherwise it is created read-only under a new id, filled, and opened.
  */
 
+import { quoteShort } from '../base/text.ts';
 import { CallboardError } from '../client/index.ts';
-import { foldDependents, impactUnknown } from '../model/dependents.ts';
-import type { Impact } from '../model/impact.ts';
 import { matchesGlob } from '../model/mirror/spec.ts';
-import { descendsFrom, existsText, restoredBefore } from '../model/restored-topics.ts';
-import { quoteShort } from '../model/text.ts';
-import type { Topic } from '../model/topic.ts';
+import { foldDependents, impactUnknown } from '../model/operations/dependents.ts';
+import type { Impact } from '../model/operations/impact.ts';
+import { descendsFrom, existsText, restoredBefore } from '../model/operations/restored-topics.ts';
+import type { Topic } from '../model/topics/topic.ts';
 import { ConsumerPlan } from './consumer-plan.ts';
 import { Contents } from './contents.ts';
 import type { Manifest } from './manifest.ts';

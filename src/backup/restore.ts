@@ -5,14 +5,14 @@
 
 import { CallboardError } from '../client/index.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
-import { INTERNAL_LOGS, isStateLog } from '../model/backup.ts';
-import { batchesIn, readBaseOffset, readNextOffset } from '../model/batch.ts';
-import { type BatchRange, RANGE_OFFSETS_MAX } from '../model/batch-range.ts';
+import { ADDED_PLUGINS, type StoredOptions } from '../model/components/plugins.ts';
 import { id, type Offset, type PartitionIndex } from '../model/ids.ts';
-import { type Impact, NO_IMPACT } from '../model/impact.ts';
 import { KIB, MIB } from '../model/limits.ts';
-import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
-import { mayExpire, type Topic } from '../model/topic.ts';
+import { INTERNAL_LOGS, isStateLog } from '../model/operations/backup.ts';
+import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
+import { mayExpire, type Topic } from '../model/topics/topic.ts';
+import { batchesIn, readBaseOffset, readNextOffset } from '../records/batch.ts';
+import { type BatchRange, RANGE_OFFSETS_MAX } from '../records/batch-range.ts';
 import type { LogId } from '../requests/calls/backups.ts';
 import type { RequestOf } from '../requests/request.ts';
 import { type BackedUpLog, type Manifest, type Piece, sizeOf } from './manifest.ts';

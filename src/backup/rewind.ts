@@ -1,15 +1,15 @@
 /** Plans how a plugin, a connector or keyed actors go back to a backup, while the topics that they read stay as they are. */
 
-import type { Standing } from '../model/backup.ts';
-import { componentsOf, groupOfPlugin } from '../model/components.ts';
-import { namesOfConnector } from '../model/connectors.ts';
+import { quoteShort } from '../base/text.ts';
+import { componentsOf, groupOfPlugin } from '../model/components/components.ts';
+import { namesOfConnector } from '../model/components/connectors.ts';
+import { actorTopicsOf } from '../model/components/keyed-actors.ts';
+import { pluginOfGroup } from '../model/components/plugins.ts';
 import { id, type TopicId } from '../model/ids.ts';
-import { consumerText } from '../model/impact-text.ts';
-import { actorTopicsOf } from '../model/keyed-actors.ts';
-import { pluginOfGroup } from '../model/plugins.ts';
-import type { RestoredOffsets } from '../model/restored-topics.ts';
-import { quoteShort } from '../model/text.ts';
-import type { Topic } from '../model/topic.ts';
+import type { Standing } from '../model/operations/backup.ts';
+import { consumerText } from '../model/operations/impact-text.ts';
+import type { RestoredOffsets } from '../model/operations/restored-topics.ts';
+import type { Topic } from '../model/topics/topic.ts';
 import type { Consumer } from './repeats.ts';
 import { call } from './run.ts';
 import { offsetsOf, type Restore, refusal } from './selective.ts';

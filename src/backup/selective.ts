@@ -1,10 +1,10 @@
 /** What the restores into a running cluster share, with and without consumers. */
 
 import { CallboardError } from '../client/index.ts';
-import type { Dependent } from '../model/dependents.ts';
 import { id } from '../model/ids.ts';
-import type { Effect, Impact } from '../model/impact.ts';
-import type { Topic } from '../model/topic.ts';
+import type { Dependent } from '../model/operations/dependents.ts';
+import type { Effect, Impact } from '../model/operations/impact.ts';
+import type { Topic } from '../model/topics/topic.ts';
 import type { Contents } from './contents.ts';
 import type { Cluster } from './repeats.ts';
 import { withoutRetention } from './restore.ts';

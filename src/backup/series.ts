@@ -1,5 +1,5 @@
 /** Tells the backups of different clusters in one target apart, so that neither is taken for the other's newest. */
-import { groupBy } from '../model/collections.ts';
+import { groupBy } from '../base/collections.ts';
 import type { Manifest } from './manifest.ts';
 
 export type Origin = Pick<Manifest, 'id' | 'cluster' | 'restoredFrom' | 'topics'>;

@@ -8,9 +8,9 @@ import { crc32c } from '../client/checksum.ts';
 import type { QueueRecord } from '../core/delivery/queue-state.ts';
 import type { CommittedEntry, GroupRecord } from '../core/group/record.ts';
 import type { TransactionRecord } from '../core/transaction/record.ts';
-import { readNextOffset, stampBatch } from '../model/batch.ts';
 import { FIRST_TRANSACTION_PARTITION, GROUP_PARTITIONS, id, TRANSACTION_PARTITIONS } from '../model/ids.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../model/queue.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../model/queues/queue.ts';
+import { readNextOffset, stampBatch } from '../records/batch.ts';
 import { BackupDamaged } from './manifest.ts';
 
 /**

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { BACKUP_ID } from '../model/backup.ts';
+import { BACKUP_ID } from '../model/operations/backup.ts';
 import { openStore } from '../services/remote/stores/open.ts';
 import {
   type Lifetime,

@@ -3,12 +3,12 @@
 import { crc32c } from '../client/checksum.ts';
 import { secretsOf } from '../core/access/policy.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
-import { isStateLog } from '../model/backup.ts';
-import { batchesIn } from '../model/batch.ts';
-import { checkRange } from '../model/batch-range.ts';
 import { Documents } from '../model/metadata/documents.ts';
 import { type Mirror, mirrorsOf } from '../model/mirror/documents.ts';
-import type { Topic } from '../model/topic.ts';
+import { isStateLog } from '../model/operations/backup.ts';
+import type { Topic } from '../model/topics/topic.ts';
+import { batchesIn } from '../records/batch.ts';
+import { checkRange } from '../records/batch-range.ts';
 import type { RestoreNeeds } from '../requests/calls/backups.ts';
 import {
   type BackedUpLog,

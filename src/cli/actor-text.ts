@@ -1,8 +1,9 @@
 /** The text that `callboard actor` prints about keyed actors. */
+
+import { shellWord } from '../base/printable.ts';
 import type { ActorUpdate } from '../client/actors/actors.ts';
 import type { ActorPage } from '../client/actors/list.ts';
-import type { ActorAlarm, ActorFailure, ActorSnapshot } from '../model/keyed-actors.ts';
-import { shellWord } from '../model/printable.ts';
+import type { ActorAlarm, ActorFailure, ActorSnapshot } from '../model/components/keyed-actors.ts';
 import { table } from './output.ts';
 
 const ERROR_CHARS_MAX = 80;

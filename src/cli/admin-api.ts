@@ -2,13 +2,13 @@
 
 import { text } from 'node:stream/consumers';
 import type { Command } from 'commander';
+import { hideUrlSecrets } from '../base/printable.ts';
 import { openClient } from '../client/client.ts';
 import { CallboardError } from '../client/errors.ts';
 import { HttpClient, Stalled } from '../client/http/http-client.ts';
 import { systemClock } from '../client/system.ts';
 import { pause } from '../client/wait.ts';
-import { isConfidential } from '../model/access.ts';
-import { hideUrlSecrets } from '../model/printable.ts';
+import { isConfidential } from '../model/access/access.ts';
 import { CONNECT_MS_MAX, withTimeout } from './client.ts';
 import { type CommandContext, globalsOf } from './command.ts';
 import { credentialsOf } from './credentials.ts';

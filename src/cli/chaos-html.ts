@@ -1,6 +1,7 @@
 /** Renders a chaos report as a self-contained page without scripts. */
-import type { ChaosExplanation, ChaosFault, ChaosReport } from '../model/chaos.ts';
-import { printableLines } from '../model/printable.ts';
+
+import { printableLines } from '../base/printable.ts';
+import type { ChaosExplanation, ChaosFault, ChaosReport } from '../model/operations/chaos.ts';
 import { cureOf, headlineOf, summaryOf, timeText, titleOf } from './chaos-report.ts';
 
 const HEIGHT = 200;

@@ -1,9 +1,9 @@
 /** Renders a chaos report as text, in words that the HTML report shares. */
 import { readFileSync } from 'node:fs';
-import type { ChaosAnomalies, ChaosExplanation, ChaosReport } from '../model/chaos.ts';
-import type { ManualSection } from '../model/manual.ts';
-import { fileUrlOf } from '../model/manual-file.ts';
-import { printable } from '../model/printable.ts';
+import { printable } from '../base/printable.ts';
+import type { ManualSection } from '../model/manual/manual.ts';
+import { fileUrlOf } from '../model/manual/manual-file.ts';
+import type { ChaosAnomalies, ChaosExplanation, ChaosReport } from '../model/operations/chaos.ts';
 
 const VERDICTS = { passed: 'PASSED', failed: 'FAILED', none: 'NO VERDICT' };
 const CHECK_VERDICTS = { passed: 'passed', failed: 'failed', none: 'no verdict' };

@@ -1,6 +1,6 @@
 /** The context, global options and output helpers that all commands share. */
 import { Command } from 'commander';
-import { printableLines } from '../model/printable.ts';
+import { printableLines } from '../base/printable.ts';
 import type { Console, Dependencies } from './dependencies.ts';
 import { filesCitedIn } from './manual.ts';
 import { DEFAULT_SERVER, parseServers } from './parse.ts';

@@ -1,8 +1,8 @@
 /** The login and TLS options of client commands. Secrets come from files or the environment, never from arguments. */
 
 import type { Command } from 'commander';
+import { decodePem, decodeText } from '../base/text-file.ts';
 import type { ConnectOptions } from '../client/index.ts';
-import { decodePem, decodeText } from '../model/text-file.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
 import { optionsOf } from './profiles.ts';

@@ -2,7 +2,7 @@
 import type { Access, Delegations } from '../client/access.ts';
 import { CallboardError } from '../client/errors.ts';
 import type { CallOptions } from '../client/network/call.ts';
-import type { DelegationReport } from '../model/delegations.ts';
+import type { DelegationReport } from '../model/access/delegations.ts';
 import { table } from './output.ts';
 
 export function delegationTable({ items, more }: Delegations, ifEmpty: string): string {

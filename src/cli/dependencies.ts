@@ -4,10 +4,10 @@
  */
 
 import type { Readable, Writable } from 'node:stream';
-import type { ChaosOptions, ChaosReport } from '../model/chaos.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
-import type { SettingText } from '../model/setting-descriptions.ts';
-import type { Topic } from '../model/topic.ts';
+import type { SettingText } from '../model/manual/setting-descriptions.ts';
+import type { ChaosOptions, ChaosReport } from '../model/operations/chaos.ts';
+import type { Topic } from '../model/topics/topic.ts';
 
 /** A setting's effective value and its source. */
 export interface EffectiveSetting {

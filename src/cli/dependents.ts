@@ -1,10 +1,11 @@
 /** Shows dependents in the `describe` commands, and gets the impact for the commands that change topics. */
+
+import { printable } from '../base/printable.ts';
 import type { Admin } from '../client/admin.ts';
 import { CallboardError } from '../client/errors.ts';
-import { type Dependents, impactUnknown, OPTIONAL_PREVIEW_MS } from '../model/dependents.ts';
-import type { Impact } from '../model/impact.ts';
-import { consumerText } from '../model/impact-text.ts';
-import { printable } from '../model/printable.ts';
+import { type Dependents, impactUnknown, OPTIONAL_PREVIEW_MS } from '../model/operations/dependents.ts';
+import type { Impact } from '../model/operations/impact.ts';
+import { consumerText } from '../model/operations/impact-text.ts';
 import type { RequestLimits } from './client.ts';
 import { table } from './output.ts';
 

@@ -1,7 +1,7 @@
 /** `--dry-run`, and the output of the commands that delete, purge, reset, restore or promote. */
 import type { Command } from 'commander';
-import type { Impact } from '../model/impact.ts';
-import { impactLines, undoLines } from '../model/impact-text.ts';
+import type { Impact } from '../model/operations/impact.ts';
+import { impactLines, undoLines } from '../model/operations/impact-text.ts';
 import { type CommandContext, printResult } from './command.ts';
 
 export interface DryRunOption {

@@ -5,8 +5,8 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import { Command, CommanderError, type Option } from 'commander';
+import { printable, printableLines } from '../base/printable.ts';
 import { CallboardError } from '../client/errors.ts';
-import { printable, printableLines } from '../model/printable.ts';
 import type { CommandContext } from './command.ts';
 import { withCredentialOptions } from './credentials.ts';
 import type { Console, Dependencies } from './dependencies.ts';

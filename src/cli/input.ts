@@ -1,7 +1,7 @@
 /** Converts one line of `pub` input to a message: a plain value, a key and value, or the JSON that `sub --json` prints. */
 import { isUtf8 } from 'node:buffer';
+import { isRecord } from '../base/json.ts';
 import { toError } from '../client/errors.ts';
-import { isRecord } from '../model/json.ts';
 import { usage } from './exit.ts';
 import { expandEscapes, parseCount, parsePair } from './parse.ts';
 

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { CallboardError } from '../client/errors.ts';
-import { sectionOfError } from '../model/error-sections.ts';
-import { citedIn, MANUAL_INDEX, type ManualSection, webPathOf } from '../model/manual.ts';
-import { fileUrlOf } from '../model/manual-file.ts';
+import { sectionOfError } from '../model/manual/error-sections.ts';
+import { citedIn, MANUAL_INDEX, type ManualSection, webPathOf } from '../model/manual/manual.ts';
+import { fileUrlOf } from '../model/manual/manual-file.ts';
 import { CommandError, EXIT, type Failure } from './exit.ts';
 import { DEFAULT_ADMIN_PORT } from './parse.ts';
 

@@ -1,5 +1,7 @@
 /** The output of `callboard mirror`. */
 
+import { printable } from '../base/printable.ts';
+import { someOf } from '../base/text.ts';
 import type {
   CopiedState,
   MirrorProblem,
@@ -11,8 +13,6 @@ import type {
   PromotedTimes,
 } from '../model/mirror/reports.ts';
 import { missingOffsets } from '../model/mirror/reports.ts';
-import { printable } from '../model/printable.ts';
-import { someOf } from '../model/text.ts';
 import { showBytes } from '../model/units.ts';
 import { sinceText, table } from './output.ts';
 

@@ -1,6 +1,6 @@
 /** Output helpers: buffered lines with backpressure, tables, and a progress line for terminals. */
 import type { Writable } from 'node:stream';
-import { printable } from '../model/printable.ts';
+import { printable } from '../base/printable.ts';
 import type { Console } from './dependencies.ts';
 
 /** Lines are buffered up to this size, because one system call per line would dominate the cost of `sub`. */

@@ -1,9 +1,9 @@
 /** Parsers for command-line arguments. Each throws a usage error that describes the accepted forms. */
 
+import { hideUrlSecrets } from '../base/printable.ts';
 import { parseServer, splitServers } from '../client/network/address.ts';
-import { hideUrlSecrets } from '../model/printable.ts';
-import { TOPIC_SETTING_NAMES } from '../model/topic.ts';
-import { readTopicSetting } from '../model/topic-setting-text.ts';
+import { TOPIC_SETTING_NAMES } from '../model/topics/topic.ts';
+import { readTopicSetting } from '../model/topics/topic-setting-text.ts';
 import { parseQuantity, TIME_UNITS } from '../model/units.ts';
 import { usage } from './exit.ts';
 

@@ -3,9 +3,9 @@
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
-import { parseJsonFile } from '../model/json-file.ts';
-import { didYouMean } from '../model/nearest.ts';
-import { decodeText } from '../model/text-file.ts';
+import { parseJsonFile } from '../base/json-file.ts';
+import { didYouMean } from '../base/nearest.ts';
+import { decodeText } from '../base/text-file.ts';
 import type { Console } from './dependencies.ts';
 import { usage } from './exit.ts';
 

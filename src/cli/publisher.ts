@@ -2,7 +2,7 @@
 import { messageBytes } from '../client/message.ts';
 import type { Producer } from '../client/producer/producer.ts';
 import { abortable } from '../client/wait.ts';
-import { BATCH_HEADER_BYTES } from '../model/batch.ts';
+import { BATCH_HEADER_BYTES } from '../records/batch.ts';
 import type { CommandContext } from './command.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import type { InputMessage, LineParser } from './input.ts';

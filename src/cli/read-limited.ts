@@ -1,8 +1,8 @@
 /** Reads input that has a size limit. A pipe or a device has no size beforehand, so the limit counts what is read. */
 import { closeSync, createReadStream, openSync, readSync } from 'node:fs';
 import type { Readable } from 'node:stream';
+import { decodeText } from '../base/text-file.ts';
 import { KIB, MIB } from '../model/limits.ts';
-import { decodeText } from '../model/text-file.ts';
 
 /** For secrets, certificates and options, which are far smaller. */
 export const SMALL_FILE_BYTES_MAX = 16 * MIB;

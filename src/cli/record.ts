@@ -1,7 +1,8 @@
 /** Formats messages as text or JSON lines. Binary data is shown as base64, so no bytes are lost. */
+
+import { printable } from '../base/printable.ts';
 import type { Message } from '../client/message.ts';
 import type { MessageContent } from '../model/message.ts';
-import { printable } from '../model/printable.ts';
 
 /** The JSON form of bytes: a string if they are valid UTF-8, otherwise an object with base64. */
 export type Shown = string | null | { readonly base64: string };

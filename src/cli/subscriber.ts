@@ -2,6 +2,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { printableLines } from '../base/printable.ts';
 import type { PartitionOffset } from '../client/admin.ts';
 import type { Client } from '../client/client.ts';
 import type { Consumer } from '../client/consumer/consumer.ts';
@@ -9,7 +10,6 @@ import type { Reader } from '../client/consumer/reader.ts';
 import { type CallboardError, toError } from '../client/errors.ts';
 import type { Message } from '../client/message.ts';
 import type { TimedPosition } from '../client/position.ts';
-import { printableLines } from '../model/printable.ts';
 import type { CommandContext } from './command.ts';
 import { CommandError, EXIT, usage } from './exit.ts';
 import { Lines } from './output.ts';

@@ -3,7 +3,7 @@
 import { CallboardError, toError } from '../client/errors.ts';
 import type { Sent } from '../client/message.ts';
 import type { Producer, ProducerOptions } from '../client/producer/producer.ts';
-import { FAILED_RECORD_HINT } from '../model/failed-records.ts';
+import { FAILED_RECORD_HINT } from '../model/components/failed-records.ts';
 import type { AckedFile } from './acked.ts';
 import { CommandError, EXIT, toFailure } from './exit.ts';
 import type { InputMessage } from './input.ts';

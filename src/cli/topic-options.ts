@@ -1,6 +1,6 @@
 /** The options of the commands that create or alter a topic. */
 import type { Command } from 'commander';
-import type { TopicSettings } from '../model/topic.ts';
+import type { TopicSettings } from '../model/topics/topic.ts';
 import { collect } from './command.ts';
 import { parseCount, parseTopicSettings } from './parse.ts';
 

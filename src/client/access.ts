@@ -1,7 +1,7 @@
 /** Manages accounts, ACL rules, bans and topic modes. Changes apply to all nodes and to open connections. */
 
-import type { AclRule, Ban, TopicMode } from '../model/access.ts';
-import type { DelegationReport, Findings } from '../model/delegations.ts';
+import type { AclRule, Ban, TopicMode } from '../model/access/access.ts';
+import type { DelegationReport, Findings } from '../model/access/delegations.ts';
 import type { AuditEntry, TopicAccess, UserDescription, UserOptions } from '../requests/calls/access.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';

@@ -9,16 +9,16 @@ import type {
   SampleResult,
   SetAsideResult,
   SetAsideSelection,
-} from '../model/connectors.ts';
-import type { Dependents } from '../model/dependents.ts';
-import type { TopicPartitions as GroupPartitions, GroupSummary, Lag } from '../model/group.ts';
-import type { GroupLimits } from '../model/group-limits.ts';
+} from '../model/components/connectors.ts';
+import type { PluginAction, PluginStatus } from '../model/components/plugins.ts';
+import type { TopicPartitions as GroupPartitions, GroupSummary, Lag } from '../model/groups/group.ts';
+import type { GroupLimits } from '../model/groups/group-limits.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 import { id, type PartitionIndex } from '../model/ids.ts';
-import type { Impact } from '../model/impact.ts';
 import { NO_THROTTLE } from '../model/metadata/throttles.ts';
-import type { PluginAction, PluginStatus } from '../model/plugins.ts';
-import { TOPIC_SETTING_NAMES, type Topic, type TopicSettings } from '../model/topic.ts';
+import type { Dependents } from '../model/operations/dependents.ts';
+import type { Impact } from '../model/operations/impact.ts';
+import { TOPIC_SETTING_NAMES, type Topic, type TopicSettings } from '../model/topics/topic.ts';
 import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/calls/cluster.ts';
 import type { NodeDescription } from '../requests/calls/node.ts';
 import type { TopicDescription } from '../requests/calls/topics.ts';

@@ -1,5 +1,5 @@
 /** The option names of the objects that a client creates, with advice for misplaced ones and those of kafkajs and BullMQ. */
-import { QUEUE_DEFAULTS } from '../model/queue.ts';
+import { QUEUE_DEFAULTS } from '../model/queues/queue.ts';
 import type { BroadcastOptions } from './consumer/broadcast.ts';
 import type { ConsumerOptions } from './consumer/consumer.ts';
 import type { ReaderOptions } from './consumer/reader.ts';

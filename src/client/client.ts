@@ -3,9 +3,9 @@
  * consumers and readers. Closing it flushes and closes those first.
  */
 
-import { isConfidential } from '../model/access.ts';
-import { resultsTopicOf } from '../model/job.ts';
-import { checkName } from '../model/topic.ts';
+import { isConfidential } from '../model/access/access.ts';
+import { resultsTopicOf } from '../model/queues/job.ts';
+import { checkName } from '../model/topics/topic.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import { Access } from './access.ts';
 import { Actors } from './actors/actors.ts';

@@ -1,7 +1,7 @@
 /** The client's single error class. `code` is either a fault code from the node or a client-side code. */
 
-import { sectionOfError } from '../model/error-sections.ts';
 import { type Fault, type FaultCode, fault } from '../model/faults.ts';
+import { sectionOfError } from '../model/manual/error-sections.ts';
 import { isInstance, thrownMessage } from './thrown.ts';
 
 /** Codes for errors that originate in the client. */

@@ -1,8 +1,9 @@
 /** The public exports of the `callboard` and `callboard-client` packages. */
 /// <reference types="node" preserve="true" />
 
-export type { AclRule, Ban, TopicMode } from '../model/access.ts';
-export type { ActorChanged } from '../model/actor-requests.ts';
+export type { AclRule, Ban, TopicMode } from '../model/access/access.ts';
+export type { DelegationReport } from '../model/access/delegations.ts';
+export type { ActorChanged } from '../model/components/actor-requests.ts';
 export type {
   ConnectorSample,
   ConnectorStatus,
@@ -10,13 +11,10 @@ export type {
   SampleResult,
   SetAsideResult,
   SetAsideSelection,
-} from '../model/connectors.ts';
-export type { DelegationReport } from '../model/delegations.ts';
-export type { Dependent, Dependents } from '../model/dependents.ts';
-export type { GroupSummary, Lag } from '../model/group.ts';
-export type { GroupLimits } from '../model/group-limits.ts';
-export type { ConsumerKind, Effect, Impact } from '../model/impact.ts';
-export type { ActorAlarm, ActorFailure, ActorSnapshot } from '../model/keyed-actors.ts';
+} from '../model/components/connectors.ts';
+export type { ActorAlarm, ActorFailure, ActorSnapshot } from '../model/components/keyed-actors.ts';
+export type { GroupSummary, Lag } from '../model/groups/group.ts';
+export type { GroupLimits } from '../model/groups/group-limits.ts';
 export type { ReplicaReport } from '../model/metadata/replicas.ts';
 export type { MoveThrottle } from '../model/metadata/throttles.ts';
 export type {
@@ -28,8 +26,10 @@ export type {
   MirrorVerification,
 } from '../model/mirror/reports.ts';
 export type { MirrorSpec } from '../model/mirror/spec.ts';
-export type { Backoff, MessageState, QueueSettings, QueueTotals } from '../model/queue.ts';
-export type { Topic, TopicSettings } from '../model/topic.ts';
+export type { Dependent, Dependents } from '../model/operations/dependents.ts';
+export type { ConsumerKind, Effect, Impact } from '../model/operations/impact.ts';
+export type { Backoff, MessageState, QueueSettings, QueueTotals } from '../model/queues/queue.ts';
+export type { Topic, TopicSettings } from '../model/topics/topic.ts';
 export type { AuditEntry, TopicAccess, UserDescription } from '../requests/calls/access.ts';
 export type {
   ActorStatus,

@@ -1,6 +1,6 @@
 /** Public message types, with validation and size estimates for outgoing messages. */
 
-import type { RecordHeader } from '../model/record.ts';
+import type { RecordHeader } from '../records/record.ts';
 import { type CallboardError, invalidOption } from './errors.ts';
 import { advice, describeUnknown, isRefused, rulesOf } from './option-check.ts';
 import type { Duration } from './options.ts';

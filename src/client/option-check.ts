@@ -2,7 +2,7 @@
  * Finds unknown options, which JavaScript callers would otherwise never hear of. An option is an error if ignoring it could
  * lose messages or send them to the wrong place or at the wrong time. Any other causes one warning.
  */
-import { nearest } from '../model/nearest.ts';
+import { nearest } from '../base/nearest.ts';
 import { invalidOption } from './errors.ts';
 import type { Reporter } from './reporter.ts';
 

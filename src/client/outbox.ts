@@ -1,8 +1,8 @@
 /** Inserts messages and jobs into a PostgreSQL outbox, on the caller's connection and so in the caller's transaction. */
 
-import { JOB, jobQueueNameProblem } from '../model/job.ts';
-import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxTablesOf } from '../model/outbox.ts';
-import { checkName } from '../model/topic.ts';
+import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxTablesOf } from '../model/components/outbox.ts';
+import { JOB, jobQueueNameProblem } from '../model/queues/job.ts';
+import { checkName } from '../model/topics/topic.ts';
 import { invalidOption } from './errors.ts';
 import { JOB_OPTION_NAMES, JOB_RULES, jobMessage } from './jobs/record.ts';
 import type { JobData, JobName, JobOptions, JobTypes, NewJob, UntypedJobs } from './jobs/types.ts';

@@ -1,8 +1,8 @@
 /** Typed topics: serializers bound to a topic name, for use with every way of sending and receiving. */
 
 import { decode, encode } from '@msgpack/msgpack';
-import { retryTopicOf } from '../model/named-queue.ts';
-import { DEAD_LETTER } from '../model/properties.ts';
+import { retryTopicOf } from '../model/queues/named-queue.ts';
+import { DEAD_LETTER } from '../records/properties.ts';
 import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { Interceptor } from './interceptors.ts';
 import type { Message, OutgoingMessage } from './message.ts';

@@ -1,6 +1,6 @@
 /** Lets topic and queue settings be written with units, as on the command line. */
-import { parseBackoff } from '../model/backoff.ts';
-import type { QueueSettings } from '../model/queue.ts';
+import { parseBackoff } from '../model/queues/backoff.ts';
+import type { QueueSettings } from '../model/queues/queue.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity, unitsOf } from '../model/units.ts';
 import { CallboardError, invalidOption } from './errors.ts';
 

@@ -2,7 +2,7 @@
 
 import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
-import type { Topic } from '../model/topic.ts';
+import type { Topic } from '../model/topics/topic.ts';
 import { CallboardError } from './errors.ts';
 import type { CallLimits } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';

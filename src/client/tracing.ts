@@ -1,7 +1,7 @@
 /** An interceptor that emits OpenTelemetry messaging spans and carries their context in message headers. */
 
-import { headerText } from '../model/properties.ts';
-import type { RecordHeader } from '../model/record.ts';
+import { headerText } from '../records/properties.ts';
+import type { RecordHeader } from '../records/record.ts';
 import { toError } from './errors.ts';
 import type { Interceptor } from './interceptors.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from './message.ts';

@@ -1,6 +1,6 @@
 /** Takes back deletions, purges, resets and shortened retentions. */
 
-import { type Impact, NO_IMPACT } from '../model/impact.ts';
+import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
 import type { Undoable } from '../requests/calls/undo.ts';
 import type { CallOptions, DryRunOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';

@@ -5,10 +5,10 @@
  */
 import { createRequire } from 'node:module';
 import * as zlib from 'node:zlib';
-import type { Codec } from '../model/batch.ts';
 import { failed, ok, type Result } from '../model/faults.ts';
 import { DECOMPRESSED_BYTES_MAX, KIB, MIB } from '../model/limits.ts';
-import type { Decompress } from '../model/record.ts';
+import type { Codec } from '../records/batch.ts';
+import type { Decompress } from '../records/record.ts';
 import { lz4FrameContentBytes } from './lz4-frame.ts';
 import { frameSnappy, unframeSnappy } from './snappy-frame.ts';
 import { compressZstd, decompressZstd } from './zstd-wasm.ts';

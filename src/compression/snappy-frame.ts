@@ -6,7 +6,7 @@
  * 0x82 "SNAPPY" 0x00 | version i32 = 1 | oldest compatible version i32 = 1 | { length i32, raw snappy }*
  * ```
  */
-import { readInt32, writeInt32 } from '../model/bytes.ts';
+import { readInt32, writeInt32 } from '../base/bytes.ts';
 import { failed, ok, type Result } from '../model/faults.ts';
 import { KIB } from '../model/limits.ts';
 

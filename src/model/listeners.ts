@@ -1,5 +1,5 @@
 /** The table of client listeners. Port checks, startup, metrics and `callboard status` are derived from it. */
-import { formatHostPort } from './host-port.ts';
+import { formatHostPort } from '../base/host-port.ts';
 
 interface ListenerShape {
   /** Names the listener in actor keys and metric labels. */

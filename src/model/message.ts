@@ -1,11 +1,11 @@
 /** Single messages, as the queue protocols publish and receive them. */
 
-import type { Delegation } from './access.ts';
-import { BATCH_HEADER_BYTES, readProducerId } from './batch.ts';
+import { BATCH_HEADER_BYTES, readProducerId } from '../records/batch.ts';
+import type { RecordHeader } from '../records/record.ts';
+import type { Delegation } from './access/access.ts';
+import type { RecordOrigin } from './components/plugins.ts';
 import type { Fault } from './faults.ts';
 import type { Offset, PartitionId, PartitionIndex, TopicId } from './ids.ts';
-import type { RecordOrigin } from './plugins.ts';
-import type { RecordHeader } from './record.ts';
 
 export interface MessageContent {
   readonly key: Uint8Array | null;

@@ -1,6 +1,7 @@
 /** Compiles regular expressions from users that are matched against short names, and refuses those that could backtrack for long. */
+
+import { quoteShort } from '../base/text.ts';
 import { failed, ok, type Result } from './faults.ts';
-import { quoteShort } from './text.ts';
 
 const CHARS_MAX = 1_000;
 /** A repetition can try every length of a name, and a pattern without ^ every start. */

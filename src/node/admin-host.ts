@@ -1,8 +1,8 @@
 /** Connects the admin server to the node's actors, security service and native listener. */
 import type { Logger } from '../../runtime/ports.ts';
 import type { System } from '../../runtime/threads/system.ts';
+import { connectableHost } from '../base/host-port.ts';
 import { HTTP_CLIENT_ID } from '../model/activity/use.ts';
-import { connectableHost } from '../model/host-port.ts';
 import { id } from '../model/ids.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
 import type { AdminHost } from '../services/admin/broker.ts';

@@ -1,6 +1,6 @@
 /** Follows the node's certificate files as its listeners do, so that invalid files do not hide an expiring certificate. */
 import { expiriesOf, tlsOptions, watchCertificates } from '../../runtime/net/tls.ts';
-import { CERTIFICATE_SETTINGS } from '../model/certificates.ts';
+import { CERTIFICATE_SETTINGS } from '../model/access/certificates.ts';
 import { tlsOf } from '../settings/auth.ts';
 import { clusterTlsOf } from '../settings/cluster.ts';
 import type { Settings } from '../settings/settings.ts';

@@ -7,7 +7,7 @@ import {
 } from '../../actors/metadata-cache/contract.ts';
 import type { System } from '../../runtime/threads/system.ts';
 import { id } from '../model/ids.ts';
-import { SETTINGS_DOCUMENTS } from '../model/live-settings.ts';
+import { SETTINGS_DOCUMENTS } from '../model/metadata/live-settings.ts';
 import type { LiveSettings } from '../settings/live.ts';
 
 const LONG_POLL_MS = 20_000;

@@ -29,10 +29,10 @@ import { encodeRun, type RunSources } from '../core/log/search/key-run.ts';
 import { type Matches, type SearchInput, searchBatches } from '../core/log/search/search-batches.ts';
 import { digestsOf, type RecordDigests } from '../core/mirror/digests.ts';
 import { type SchemaIdSearch, schemaIdsIn } from '../core/mirror/schema-ids.ts';
-import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from '../model/batch-policy.ts';
 import type { Result } from '../model/faults.ts';
 import { MIB } from '../model/limits.ts';
-import { type AuditResult, auditBatches } from '../model/timestamp-audit.ts';
+import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from '../records/batch-policy.ts';
+import { type AuditResult, auditBatches } from '../records/timestamp-audit.ts';
 import type { TypedSource } from '../schemas/registry.ts';
 
 repairJsonParse();

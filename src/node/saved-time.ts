@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { type BrokerTime, type SavedTime, SKEW_MS_MIN, TICK_MS } from '../../runtime/broker-time.ts';
 import type { WriteFence } from '../../runtime/disk/write-fence.ts';
-import { checkedText, readChecked } from '../model/checked-text.ts';
+import { checkedText, readChecked } from '../base/checked-text.ts';
 
 const CLOCK_FILE = 'clock.json';
 const SAVE_MS = 60_000;

@@ -23,10 +23,10 @@ import { transactionsOf } from '../core/transaction/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
-import { coordinatorOfPartition, coordinatorOfScope } from '../model/queue.ts';
-import type { DocumentNamespace } from '../model/state-kinds.ts';
-import type { Topic, TopicSettings } from '../model/topic.ts';
-import { type ConfigTextChange, checkName } from '../model/topic.ts';
+import type { DocumentNamespace } from '../model/metadata/state-kinds.ts';
+import { coordinatorOfPartition, coordinatorOfScope } from '../model/queues/queue.ts';
+import type { Topic, TopicSettings } from '../model/topics/topic.ts';
+import { type ConfigTextChange, checkName } from '../model/topics/topic.ts';
 import type { ReplyOf } from '../requests/request.ts';
 
 export type Ask = (to: Address, message: Message) => Promise<Message>;

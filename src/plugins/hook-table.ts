@@ -2,8 +2,9 @@
  * The hooks of the node's plugins, in memory that the main thread writes and every shard reads. A new or restarted
  * shard therefore never accepts a publish before it knows the interceptors.
  */
+
+import { NO_HOOKS, type PluginHooks } from '../model/components/plugins.ts';
 import { MIB } from '../model/limits.ts';
-import { NO_HOOKS, type PluginHooks } from '../model/plugins.ts';
 
 /** The version is odd while the text is being written. */
 const [VERSION, LENGTH] = [0, 1];

@@ -3,14 +3,14 @@
 
 import type { OutgoingMessage, Payload, Sent } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
-import type { Credentials, Identity, Origin } from '../model/access.ts';
-import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
-import type { Backoff } from '../model/queue.ts';
-import type { Layout } from '../model/values/layout.ts';
+import type { Credentials, Identity, Origin } from '../model/access/access.ts';
+import type { BrokerEvent, RecordOrigin } from '../model/components/plugins.ts';
+import type { Backoff } from '../model/queues/queue.ts';
+import type { Layout } from '../records/values/layout.ts';
 import type { AlarmOptions, KeyedActor, KeyedBehavior } from './keyed/api.ts';
 
 export { UnrecoverableError } from '../client/jobs/unrecoverable.ts';
-export type { ActorAlarm } from '../model/keyed-actors.ts';
+export type { ActorAlarm } from '../model/components/keyed-actors.ts';
 export type {
   AlarmOptions,
   Backoff,

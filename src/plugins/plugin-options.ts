@@ -1,5 +1,5 @@
 /** Encrypts the options of added plugins, which often hold passwords. */
-import { ADDED_PLUGINS, type StoredOptions } from '../model/plugins.ts';
+import { ADDED_PLUGINS, type StoredOptions } from '../model/components/plugins.ts';
 import { type Keyring, MissingKey } from '../settings/keyring.ts';
 import type { Broker } from './broker.ts';
 

@@ -11,12 +11,12 @@ import {
 import type { Logger } from '../../runtime/ports.ts';
 import type { System } from '../../runtime/threads/system.ts';
 import type { Client } from '../client/client.ts';
-import type { Authenticator } from '../model/access.ts';
-import { DECLARATIONS } from '../model/components.ts';
+import type { Authenticator } from '../model/access/access.ts';
+import { DECLARATIONS } from '../model/components/components.ts';
+import { ADDED_PLUGINS, PLUGIN_CONSUMERS } from '../model/components/plugins.ts';
 import { failed } from '../model/faults.ts';
 import type { NodeId } from '../model/ids.ts';
-import { ADDED_PLUGINS, PLUGIN_CONSUMERS } from '../model/plugins.ts';
-import type { DocumentNamespace } from '../model/state-kinds.ts';
+import type { DocumentNamespace } from '../model/metadata/state-kinds.ts';
 import type { Settings } from '../settings/settings.ts';
 import { followFile } from './follow-file.ts';
 import { HookTable } from './hook-table.ts';

@@ -1,5 +1,5 @@
 /** Reports state that a renamed, removed or changed plugin has left behind. */
-import { matchesTopic } from '../model/plugins.ts';
+import { matchesTopic } from '../model/components/plugins.ts';
 import type { Broker } from './broker.ts';
 
 /** Warns of the state topics of a plugin that has no consumer any more. */

@@ -3,10 +3,10 @@
 import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../actors/plugins/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Logger } from '../../runtime/ports.ts';
-import type { Credentials, Origin } from '../model/access.ts';
-import type { Declaration } from '../model/components.ts';
+import type { Credentials, Origin } from '../model/access/access.ts';
+import type { Declaration } from '../model/components/components.ts';
+import type { NamedInterceptor } from '../model/components/plugins.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
-import type { NamedInterceptor } from '../model/plugins.ts';
 
 /** A monotonic time that all processes of the machine share. */
 export const machineMs = (): number => Number(process.hrtime.bigint()) / 1e6;

@@ -1,6 +1,6 @@
 /** Calls the admin API, and keeps a component's data current while the tab is visible. */
 import { useEffect, useState } from 'preact/hooks';
-import type { Impact } from '../model/impact.ts';
+import type { Impact } from '../model/operations/impact.ts';
 
 export class RequestError extends Error {
   readonly status: number;

@@ -18,7 +18,7 @@ async function build() {
 
 const inputs = [
   ...filesIn('.').filter((path) => !path.startsWith(join(root, 'dist'))),
-  ...filesIn('../model'),
+  ...['base', 'filter', 'model', 'records'].flatMap((folder) => filesIn(`../${folder}`)),
   join(root, '../../package-lock.json'),
 ];
 const builtAt = modifiedAt(join(root, 'dist', 'index.html.gz'));

@@ -1,5 +1,5 @@
 /** The section of the manual that explains each page. A tab that is not listed has the section of its page. */
-import { MANUAL_INDEX, type ManualSection } from '../model/manual.ts';
+import { MANUAL_INDEX, type ManualSection } from '../model/manual/manual.ts';
 
 export const PAGE_SECTIONS: Readonly<Record<string, ManualSection>> = {
   login: 'docs/reference/admin.md#access',

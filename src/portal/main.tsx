@@ -1,7 +1,7 @@
 /** The portal's frame: login, navigation, theme and the current page. */
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
-import { MANUAL_INDEX } from '../model/manual.ts';
+import { MANUAL_INDEX } from '../model/manual/manual.ts';
 import { refresh, request, useApi } from './api.ts';
 import { type Caller, CallerContext } from './caller.ts';
 import { Icon } from './components/icon.tsx';

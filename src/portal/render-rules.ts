@@ -1,6 +1,6 @@
 /** Rules for all that the portal renders, so that no page can forget them. */
 import { options } from 'preact';
-import { withoutReordering } from '../model/printable.ts';
+import { withoutReordering } from '../base/printable.ts';
 
 export function installRenderRules(): void {
   options.vnode = (vnode) => {

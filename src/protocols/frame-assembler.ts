@@ -3,7 +3,7 @@
  * frame's length is validated before memory is allocated for it. If no memory is available, the rest of the chunk is
  * buffered and the caller must stop reading until `resume` succeeds.
  */
-import { copyBytes, join } from '../model/copy.ts';
+import { copyBytes, join } from '../base/copy.ts';
 import type { Fault, Result } from '../model/faults.ts';
 import { SHORT_FRAME_BYTES_MAX } from '../model/limits.ts';
 

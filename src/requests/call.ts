@@ -3,9 +3,9 @@
  * rights, its audit entry, its quota and the client's retries all follow from this record. The client imports the records,
  * so the handlers are elsewhere, in actors/requests.
  */
-import type { Action } from '../model/access.ts';
+import type { Action } from '../model/access/access.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { QueueRef } from '../model/queue.ts';
+import type { QueueRef } from '../model/queues/queue.ts';
 import type { May, Need } from './needs.ts';
 import { type Direction, directionOf, type Layout, type ValueIn } from './shapes/direction.ts';
 

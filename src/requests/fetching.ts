@@ -3,7 +3,7 @@
  * responses. Partitions with data are read round-robin; an idle partition costs one watch and no work per fetch. I/O is
  * requested through effects, and records are never copied.
  */
-import { assert } from '../model/assert.ts';
+import { assert } from '../base/assert.ts';
 import type { Fault, FaultCode } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../model/ids.ts';
 import { KIB } from '../model/limits.ts';

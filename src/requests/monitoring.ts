@@ -1,14 +1,14 @@
 /** The messages between the admin server and the `monitor` actor of a shard. */
 
 import type { FlowReport } from '../model/activity/client-traffic.ts';
+import type { Sample } from '../model/activity/metrics.ts';
 import type { ShardRefusal } from '../model/activity/refusals.ts';
 import type { Use, UseProtocol, UseRates } from '../model/activity/use.ts';
-import type { AppUsage } from '../model/app-storage.ts';
+import type { AppUsage } from '../model/budgets/app-storage.ts';
 import type { Fault } from '../model/faults.ts';
-import type { GroupSummary } from '../model/group.ts';
+import type { GroupSummary } from '../model/groups/group.ts';
 import type { TopicId } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
-import type { Sample } from '../model/metrics.ts';
 import type { AuditEntry } from './calls/access.ts';
 import type { TopicLag } from './group-lag.ts';
 import type { ControlRequest, Reply } from './request.ts';

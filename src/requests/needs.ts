@@ -1,7 +1,7 @@
 /** The rights that a request needs, and shorthands for the common cases. */
-import { type Action, CLUSTER, type ResourceType } from '../model/access.ts';
+import { type Action, CLUSTER, type ResourceType } from '../model/access/access.ts';
 import type { TopicId } from '../model/ids.ts';
-import type { QueueRef } from '../model/queue.ts';
+import type { QueueRef } from '../model/queues/queue.ts';
 
 export interface Need {
   readonly action: Action;

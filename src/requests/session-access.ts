@@ -1,5 +1,5 @@
 /** What a protocol's session needs to know about logins. */
-import { type Action, ANONYMOUS, type Resource, type SaslMechanism } from '../model/access.ts';
+import { type Action, ANONYMOUS, type Resource, type SaslMechanism } from '../model/access/access.ts';
 import type { Fault } from '../model/faults.ts';
 
 /** What a protocol session knows about its connection's login. */

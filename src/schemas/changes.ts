@@ -1,6 +1,6 @@
 /** The rules for changing the schema registry. Each change returns the documents to write. */
 import { isDeepStrictEqual } from 'node:util';
-import { jsonErrorLine, withoutComments } from '../model/json-file.ts';
+import { jsonErrorLine, withoutComments } from '../base/json-file.ts';
 import { MIB } from '../model/limits.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { Schema, SchemaBinding, SubjectVersion } from '../model/metadata/schemas.ts';

@@ -1,8 +1,8 @@
 /** All work on the text of users' schemas. Its cost depends on the input, so it runs in a process with limits. */
 import { createHash } from 'node:crypto';
-import { JSON_DEPTH_MAX, nestsTooDeep, stringifyExact } from '../model/json.ts';
+import { JSON_DEPTH_MAX, nestsTooDeep, stringifyExact } from '../base/json.ts';
 import { MIB } from '../model/limits.ts';
-import type { Layout } from '../model/values/layout.ts';
+import type { Layout } from '../records/values/layout.ts';
 import { formatOf, type TypedSource } from './registry.ts';
 
 const DECODED_CHARS_MAX = 4 * MIB;

@@ -1,6 +1,6 @@
 /** The layouts of registered schemas, for code that is not an actor: message searches and connectors. */
 import { MIB } from '../model/limits.ts';
-import { type Layout, type LayoutOf, schemaIdOf } from '../model/values/layout.ts';
+import { type Layout, type LayoutOf, schemaIdOf } from '../records/values/layout.ts';
 import { formatOf, type Registry, sourceChars, type TypedSource } from './registry.ts';
 
 const CACHED_CHARS_MAX = 8 * MIB;

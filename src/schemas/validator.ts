@@ -1,6 +1,6 @@
 /** Checks keys and values against the subjects that their topic is bound to. */
 import type { SchemaBinding } from '../model/metadata/schemas.ts';
-import { FRAME_BYTES, schemaIdOf } from '../model/values/layout.ts';
+import { FRAME_BYTES, schemaIdOf } from '../records/values/layout.ts';
 import type { Validate } from './formats/format.ts';
 import { formatOf, type Registry } from './registry.ts';
 

@@ -1,9 +1,9 @@
 /** Evaluates cron expressions for the scheduler. The library loads on first use. */
 import { createRequire } from 'node:module';
 import type { Cron } from 'croner';
+import { quoteShort } from '../base/text.ts';
 import { failed, fault, ok } from '../model/faults.ts';
-import type { CompileCron } from '../model/repeat.ts';
-import { quoteShort } from '../model/text.ts';
+import type { CompileCron } from '../model/queues/repeat.ts';
 
 /** A parsed expression takes 80 KB, so only those used last are kept. */
 const PARSED_MAX = 16;

@@ -1,5 +1,5 @@
 /** The settings of the admin API, labelled metrics and alerts. */
-import { checkName, isInternal } from '../model/topic.ts';
+import { checkName, isInternal } from '../model/topics/topic.ts';
 import { boolean, integer, list, matchingOrEmpty, setting, time } from './parsers.ts';
 
 export const adminRules = {

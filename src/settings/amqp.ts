@@ -1,9 +1,10 @@
 /** The `amqp.*` settings. */
+
+import { utf8Bytes } from '../base/text.ts';
 import { VHOST_TOPIC_MARK } from '../model/amqp/mapping.ts';
 import type { AmqpOptions } from '../model/amqp/options.ts';
 import { GIB, KIB, MIB } from '../model/limits.ts';
-import { utf8Bytes } from '../model/text.ts';
-import type { TopicSettings } from '../model/topic.ts';
+import type { TopicSettings } from '../model/topics/topic.ts';
 import { optionalProtocol } from './listeners.ts';
 import {
   boolean,

@@ -1,8 +1,8 @@
 /** The `auth.*`, `audit.*` and `tls.*` settings. */
 import { brokerDateNow } from '../../runtime/platform/broker-now.ts';
-import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access.ts';
+import { hideUrlSecrets } from '../base/printable.ts';
+import { isConfidential, type Origin, SASL_MECHANISMS } from '../model/access/access.ts';
 import { LISTENERS } from '../model/listeners.ts';
-import { hideUrlSecrets } from '../model/printable.ts';
 import {
   boolean,
   list,

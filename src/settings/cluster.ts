@@ -1,8 +1,8 @@
 /** The `cluster.*` settings, and the node names and id that follow from them. */
 
 import { hostname } from 'node:os';
-import { formatHostPort, parseHostPort } from '../model/host-port.ts';
-import { stringOfInput } from '../model/text.ts';
+import { formatHostPort, parseHostPort } from '../base/host-port.ts';
+import { stringOfInput } from '../base/text.ts';
 import {
   address,
   boolean,

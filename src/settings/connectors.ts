@@ -1,5 +1,5 @@
 /** The `connectors` setting. It holds the definitions as JSON; src/services/connectors checks them. */
-import { isRecord, tryParseJson } from '../model/json.ts';
+import { isRecord, tryParseJson } from '../base/json.ts';
 import { type Parser, setting } from './parsers.ts';
 
 const definitions: Parser<string> = {

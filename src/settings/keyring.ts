@@ -2,7 +2,7 @@
 
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import type { StoredSecret } from '../model/access.ts';
+import type { StoredSecret } from '../model/access/access.ts';
 import { Refusal } from '../model/refusal.ts';
 import { type AuthSettings, checkEncryptionKeys, NO_ENCRYPTION } from './auth.ts';
 import { splitList } from './parsers.ts';

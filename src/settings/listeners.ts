@@ -1,5 +1,5 @@
 /** The settings that add listeners to a protocol or put a proxy in front, and which listeners a node opens. */
-import { parseRange } from '../model/address-range.ts';
+import { parseRange } from '../base/address-range.ts';
 import { LISTENERS, type Listener, PLAIN_TWINS, usesQuic } from '../model/listeners.ts';
 import { boolean, integer, list, type Rule, type SettingsOf, setting, splitList } from './parsers.ts';
 

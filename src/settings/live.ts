@@ -1,6 +1,9 @@
 /** A node's settings with the cluster's changes on top, and the objects derived from them. */
 
+import { didYouMean } from '../base/nearest.ts';
+import { quoteShort } from '../base/text.ts';
 import { failed, ok, type Result } from '../model/faults.ts';
+import type { Documents } from '../model/metadata/documents.ts';
 import {
   type AT_ONCE,
   type FOR_NEW_CONNECTIONS,
@@ -11,12 +14,9 @@ import {
   type SettingsPlan,
   type SettingValue,
   topicDefaultOf,
-} from '../model/live-settings.ts';
-import type { Documents } from '../model/metadata/documents.ts';
-import { didYouMean } from '../model/nearest.ts';
-import { quoteShort } from '../model/text.ts';
-import { type AlteredDefaults, effectiveDefaults } from '../model/topic-defaults.ts';
-import { UNDO_KEEP_MS } from '../model/undo.ts';
+} from '../model/metadata/live-settings.ts';
+import { UNDO_KEEP_MS } from '../model/operations/undo.ts';
+import { type AlteredDefaults, effectiveDefaults } from '../model/topics/topic-defaults.ts';
 import { checkSetting, conflictsOf } from './config.ts';
 import {
   flagName,

@@ -2,7 +2,7 @@
  * Divides the `memory` setting so that the process's resident memory stays below it:
  * memory = process + rings + shards × (thread + pool thread + heap + arena + arena block table)
  */
-import type { HeapPlan } from '../model/heap-account.ts';
+import type { HeapPlan } from '../model/budgets/heap-account.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, GIB, KIB, MIB } from '../model/limits.ts';
 
 /** Memory sizes for one shard. */

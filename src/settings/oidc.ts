@@ -1,5 +1,5 @@
 /** The `oidc.*` settings: single sign-on for the portal. */
-import { hideUrlSecrets } from '../model/printable.ts';
+import { hideUrlSecrets } from '../base/printable.ts';
 import { type AuthSettings, isSafeUrl } from './auth.ts';
 import { list, oneOf, optionalText, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
 

@@ -1,9 +1,9 @@
 /** The building blocks of the settings tables. */
 
-import { parseHostPort } from '../model/host-port.ts';
-import { isRecord } from '../model/json.ts';
-import { stringOfInput } from '../model/text.ts';
-import { checkName, isInternal } from '../model/topic.ts';
+import { parseHostPort } from '../base/host-port.ts';
+import { isRecord } from '../base/json.ts';
+import { stringOfInput } from '../base/text.ts';
+import { checkName, isInternal } from '../model/topics/topic.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity, showBytes, TIME_UNITS, type Units, unitsHelp } from '../model/units.ts';
 
 /** Host properties that determine default settings. */

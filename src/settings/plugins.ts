@@ -1,8 +1,8 @@
 /** The settings that load plugins and limit them. */
-import { isRecord, tryParseJson } from '../model/json.ts';
+import { isRecord, tryParseJson } from '../base/json.ts';
+import { HIDDEN } from '../base/printable.ts';
+import { STALL_MS } from '../model/components/stalls.ts';
 import { GIB, MIB } from '../model/limits.ts';
-import { HIDDEN } from '../model/printable.ts';
-import { STALL_MS } from '../model/stalls.ts';
 import { boolean, bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
 
 export interface ConfiguredPlugin {

@@ -1,7 +1,7 @@
 /** The `rocketmq.*` settings. */
-import { parseHostPort } from '../model/host-port.ts';
+import { parseHostPort } from '../base/host-port.ts';
 import { KIB, MIB } from '../model/limits.ts';
-import { ENVELOPE_BYTES, type RocketmqOptions } from '../model/rocketmq.ts';
+import { ENVELOPE_BYTES, type RocketmqOptions } from '../model/rocketmq/options.ts';
 import { optionalProtocol } from './listeners.ts';
 import { bytes, integer, matching, type SettingsOf, setting, text, time } from './parsers.ts';
 

@@ -3,19 +3,19 @@
  * docs/reference/configuration.md and the `Settings` type are derived from it.
  */
 
-import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from '../model/group-settings.ts';
+import { HIDDEN, hideUrlSecrets } from '../base/printable.ts';
+import { GROUP_BOUNDS, type GroupBounds, type GroupTime, type TimeBounds } from '../model/groups/group-settings.ts';
 import { FRAME_BYTES_MAX, GIB, KIB, MIB } from '../model/limits.ts';
-import { type Liveness, livenessOf } from '../model/live-settings.ts';
-import { HIDDEN, hideUrlSecrets } from '../model/printable.ts';
-import type { Importance, SettingText } from '../model/setting-descriptions.ts';
+import type { Importance, SettingText } from '../model/manual/setting-descriptions.ts';
+import { type Liveness, livenessOf } from '../model/metadata/live-settings.ts';
+import { UNDO_KEEP_MS } from '../model/operations/undo.ts';
 import {
   DEFAULTED_SETTINGS,
   type DefaultedSetting,
   TOPIC_DEFAULTS,
   TOPIC_SETTINGS,
   type TopicSettings,
-} from '../model/topic.ts';
-import { UNDO_KEEP_MS } from '../model/undo.ts';
+} from '../model/topics/topic.ts';
 import { NO_UNITS, parseQuantity, showBytes, showQuantity, unitsHelp, unitsOf } from '../model/units.ts';
 import { adminRules } from './admin.ts';
 import { amqpRules } from './amqp.ts';

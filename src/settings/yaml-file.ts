@@ -1,7 +1,7 @@
 /** Reads YAML files that people write by hand, and writes ones that read back exactly. */
 
 import { Document, LineCounter, parseDocument, visit, type YAMLError } from 'yaml';
-import { NOT_UTF8 } from '../model/text-file.ts';
+import { NOT_UTF8 } from '../base/text-file.ts';
 
 export interface YamlFile {
   readonly document: Document;

@@ -1,6 +1,12 @@
 /** The exports of `callboard/testing`. */
 
-export type { ChaosCause, ChaosExplanation, ChaosOptions, ChaosReport, ChaosScenario } from '../model/chaos.ts';
+export type {
+  ChaosCause,
+  ChaosExplanation,
+  ChaosOptions,
+  ChaosReport,
+  ChaosScenario,
+} from '../model/operations/chaos.ts';
 export { runChaos } from './chaos/run.ts';
 export { type ClusterOptions, startCluster, type TestCluster } from './cluster.ts';
 export { SIMULATED_FAULTS, type SimulatedFault } from './simulation/faults.ts';

@@ -2,25 +2,22 @@
 import { setImmediate } from 'node:timers/promises';
 import { serialize } from 'node:v8';
 import type { LedPartition, PluginOutcome, Rejection } from '../../actors/plugins/contract.ts';
+import { payloadOf } from '../base/strict-json.ts';
 import { CallboardError } from '../client/errors.ts';
 import type { OutgoingMessage } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
-import { ANONYMOUS } from '../model/access.ts';
-import { REQUEST_ID } from '../model/actor-requests.ts';
-import { BATCH_HEADER_BYTES } from '../model/batch.ts';
-import { id, type NodeId, type Offset, type PartitionId } from '../model/ids.ts';
+import { ANONYMOUS } from '../model/access/access.ts';
+import { REQUEST_ID } from '../model/components/actor-requests.ts';
 import {
   type ActorAlarm,
   type ActorSnapshot,
   actorTopicsOf,
   PARTITION_KEY,
   snapshotOf,
-} from '../model/keyed-actors.ts';
+} from '../model/components/keyed-actors.ts';
+import type { BrokerEvent, RecordOrigin } from '../model/components/plugins.ts';
+import { id, type NodeId, type Offset, type PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
-import type { BrokerEvent, RecordOrigin } from '../model/plugins.ts';
-import { PROPERTY, REPLY_ERROR } from '../model/properties.ts';
-import { Records } from '../model/record.ts';
-import { payloadOf } from '../model/strict-json.ts';
 import { Broker } from '../plugins/broker.ts';
 import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/index.ts';
 import { type ConsumePlan, namesOf, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
@@ -35,6 +32,9 @@ import { RunningPlugin } from '../plugins/worker/running-plugin.ts';
 import { applyChanges, type StoredValues } from '../plugins/worker/store.ts';
 import type { Cursor } from '../plugins/worker/tailer.ts';
 import { type Stall, type WorkerCall, withStall } from '../plugins/worker-protocol.ts';
+import { BATCH_HEADER_BYTES } from '../records/batch.ts';
+import { PROPERTY, REPLY_ERROR } from '../records/properties.ts';
+import { Records } from '../records/record.ts';
 import { ManualClock } from './manual-clock.ts';
 import { MemoryBroker } from './plugin-broker.ts';
 

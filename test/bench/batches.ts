@@ -1,7 +1,7 @@
 /** Prebuilt record batches with fixed-size pseudo-random values. */
 import { createHash } from 'node:crypto';
 import { crc32c } from '@node-rs/crc32';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
 
 /** Deterministic pseudo-random bytes. */
 function noise(bytes: number, seed: string): Buffer {

@@ -6,8 +6,8 @@
  */
 import { closeSync, constants, fdatasync, ftruncateSync, openSync, writev } from 'node:fs';
 import { createArena } from '../../runtime/memory/arena-memory.ts';
-import { assert } from '../../src/model/assert.ts';
-import { copyBytes } from '../../src/model/copy.ts';
+import { assert } from '../../src/base/assert.ts';
+import { copyBytes } from '../../src/base/copy.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../src/model/limits.ts';
 
 /** Rings are pooled to avoid page faults on first use. */

@@ -3,10 +3,10 @@
  * own file, and serves reads from the ring buffers.
  */
 import { rmSync } from 'node:fs';
-import { assert } from '../../src/model/assert.ts';
-import { readLastOffsetDelta, stampBatch } from '../../src/model/batch.ts';
+import { assert } from '../../src/base/assert.ts';
 import type { Epoch, Offset } from '../../src/model/ids.ts';
 import { JOURNALED_BATCH_BYTES_MAX } from '../../src/model/limits.ts';
+import { readLastOffsetDelta, stampBatch } from '../../src/records/batch.ts';
 import { LOG_RING_BYTES, RingFile } from './ceiling-log.ts';
 
 /** The location of a batch. */

@@ -6,11 +6,10 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
+import { assert } from '../../src/base/assert.ts';
 import { msgpack } from '../../src/client/network/wire.ts';
-import { assert } from '../../src/model/assert.ts';
-import { hasValidCrc } from '../../src/model/batch.ts';
 import { FRAME_BYTES_MAX } from '../../src/model/limits.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topic.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topics/topic.ts';
 import { calls } from '../../src/protocols/native/calls.ts';
 import {
   buildFrame,
@@ -21,6 +20,7 @@ import {
   RESPONSE_BIT,
 } from '../../src/protocols/native/frame.ts';
 import { HELLO_KIND } from '../../src/protocols/native/hello.ts';
+import { hasValidCrc } from '../../src/records/batch.ts';
 import { JOURNAL_RING_BYTES, RingFile } from './ceiling-log.ts';
 import { Partition } from './ceiling-partition.ts';
 import { type Client, type Send, serve } from './ceiling-server.ts';

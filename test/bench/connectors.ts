@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { connect, outbox } from '../../src/client/index.ts';
-import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/outbox.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../src/model/components/outbox.ts';
 import { TestNode } from '../support/node.ts';
 import { Postgres } from '../support/postgres.ts';
 

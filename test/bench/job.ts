@@ -1,5 +1,5 @@
 /** The JSON messages between the benchmark and its load generator. */
-import type { TopicSettings } from '../../src/model/topic.ts';
+import type { TopicSettings } from '../../src/model/topics/topic.ts';
 import type { Percentiles } from './stats.ts';
 
 export interface TopicPlan {

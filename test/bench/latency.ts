@@ -4,11 +4,11 @@
  */
 import { Worker } from 'node:worker_threads';
 import { msgpack } from '../../src/client/network/wire.ts';
-import { readBaseOffset, readBatchBytes, readRecordCount } from '../../src/model/batch.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
 import { MIB } from '../../src/model/limits.ts';
 import { encodeRequest } from '../../src/protocols/native/codec.ts';
 import type { Frame } from '../../src/protocols/native/frame.ts';
+import { readBaseOffset, readBatchBytes, readRecordCount } from '../../src/records/batch.ts';
 import { type Batch, batchOf } from './batches.ts';
 import type { LatencyJob } from './job.ts';
 import { assertDone, Link } from './link.ts';

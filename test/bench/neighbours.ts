@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
-import { APP_DEFAULTS } from '../../src/model/app.ts';
+import { APP_DEFAULTS } from '../../src/model/budgets/app.ts';
 import { MIB } from '../../src/model/limits.ts';
 import type { Settings } from '../../src/settings/settings.ts';
 import { freePorts } from '../../src/testing/free-ports.ts';

@@ -3,7 +3,7 @@
  * second is checked against the targets.
  */
 import { GIB, JOURNALED_BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
-import type { Durability } from '../../src/model/topic.ts';
+import type { Durability } from '../../src/model/topics/topic.ts';
 import type { Plan } from './load.ts';
 import type { ServerSpec } from './server-pool.ts';
 import { SERIES_TARGETS } from './targets.ts';

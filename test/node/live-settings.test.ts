@@ -2,7 +2,7 @@
 import anyTest from 'ava';
 import { cli } from '../../src/cli/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { livenessOf } from '../../src/model/live-settings.ts';
+import { livenessOf } from '../../src/model/metadata/live-settings.ts';
 import { describeConfigs } from '../../src/protocols/kafka/calls/describe-configs.ts';
 import { incrementalAlterConfigs } from '../../src/protocols/kafka/calls/incremental-alter-configs.ts';
 import { type Rule, rules, settingKeys } from '../../src/settings/settings.ts';

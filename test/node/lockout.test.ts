@@ -4,7 +4,7 @@ import { connect as connectTcp } from 'node:net';
 import test from 'ava';
 import { connect } from '../../src/client/index.ts';
 import { OPERATOR_CONNECTIONS_MAX } from '../../src/model/limits.ts';
-import { livenessOf } from '../../src/model/live-settings.ts';
+import { livenessOf } from '../../src/model/metadata/live-settings.ts';
 import { rules, settingKeys } from '../../src/settings/settings.ts';
 import { start } from '../support/backup/support.ts';
 import { AUTH, apiOf, command, LOGIN } from '../support/node/lockout.ts';

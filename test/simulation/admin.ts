@@ -2,7 +2,7 @@
  * A simulated admin that creates, alters, lists and deletes topics, one request at a time. An acknowledged change must
  * persist; an unacknowledged one may or may not take effect.
  */
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf, Request } from '../../src/requests/request.ts';
 import type { Outcome } from '../../src/testing/simulation/client.ts';
 import { CALL_MS_MAX, failureOf, Workload } from './workload.ts';

@@ -1,7 +1,7 @@
 /** Tests the simulation's checkers with minimal synthetic histories, both invalid and valid. */
 import test, { type ExecutionContext } from 'ava';
 import { id, type PartitionId, type PartitionIndex, type Timestamp, type TopicId } from '../../src/model/ids.ts';
-import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topic.ts';
+import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topics/topic.ts';
 import { Checker, type PartitionHistory } from './checker.ts';
 import { KeyedHistory } from './keyed.ts';
 import { OwnershipChecker } from './ownership-checker.ts';

@@ -3,7 +3,7 @@
  * that injected faults permit. The first violation ends the run.
  */
 import type { PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 
 /** Time by which a slow disk may delay the flush of an `interval` topic. */

@@ -2,15 +2,16 @@
  * A simulated read_committed Kafka consumer. Reports each record, and finally the groups' offsets, to the transaction
  * checker.
  */
-import { batchesIn, readBaseOffset, readNextOffset, readProducerId } from '../../src/model/batch.ts';
-import { isControl, isTransactional, readMarker } from '../../src/model/control.ts';
+
 import { failed } from '../../src/model/faults.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { openRecords } from '../../src/model/record.ts';
 import { LEADER_EPOCH } from '../../src/protocols/kafka/broker-constants.ts';
 import { fetch } from '../../src/protocols/kafka/calls/fetch.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
+import { batchesIn, readBaseOffset, readNextOffset, readProducerId } from '../../src/records/batch.ts';
+import { isControl, isTransactional, readMarker } from '../../src/records/control.ts';
+import { openRecords } from '../../src/records/record.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import { breachOfEpoch } from './fetches/epoch-rule.ts';

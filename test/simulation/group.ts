@@ -3,7 +3,7 @@
  * from the end offsets that readers observed.
  */
 
-import type { TopicPartitions as GroupPartitions } from '../../src/model/group.ts';
+import type { TopicPartitions as GroupPartitions } from '../../src/model/groups/group.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';

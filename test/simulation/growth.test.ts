@@ -2,10 +2,10 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Context } from '../../runtime/actor.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
-import { resultsTopicOf } from '../../src/model/job.ts';
 import { MIB } from '../../src/model/limits.ts';
-import { deadLetterTopicOf } from '../../src/model/named-queue.ts';
-import { coordinatorOfScope } from '../../src/model/queue.ts';
+import { resultsTopicOf } from '../../src/model/queues/job.ts';
+import { deadLetterTopicOf } from '../../src/model/queues/named-queue.ts';
+import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { SimulatedNode } from '../../src/testing/simulation/node.ts';
 import { Channel } from './amqp/client.ts';

@@ -5,7 +5,7 @@ import { Engine } from '../../actors/queue-coordinator/engine.ts';
 import { DueIndex } from '../../src/core/delivery/schedule/due-index.ts';
 import { DeliveryWindow } from '../../src/core/delivery/window.ts';
 import { MIB } from '../../src/model/limits.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { SimulatedCluster, type Task } from '../../src/testing/simulation/cluster.ts';
 import { Run } from './cluster/run.ts';
 import { FROM, mirrorCommand, startSource } from './mirror/source.ts';

@@ -3,12 +3,12 @@
  * reader that scans each partition repeatedly.
  */
 import { crc32c } from '@node-rs/crc32';
-import { type BatchProducer, batchesIn, readNextOffset } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
 import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
-import { openRecords } from '../../src/model/record.ts';
+import { type BatchProducer, batchesIn, readNextOffset } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { openRecords } from '../../src/records/record.ts';
 import type { ProduceReply } from '../../src/requests/calls/produce.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { KeyedHistory, Pass } from './keyed.ts';

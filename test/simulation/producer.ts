@@ -2,8 +2,9 @@
  * Simulated producers. Idempotent ones pipeline and retry; plain ones send once, twice, or without acks. Both report
  * every send and acknowledgement to the checker.
  */
-import { type BatchProducer, SEQUENCE_MAX } from '../../src/model/batch.ts';
+
 import type { Offset } from '../../src/model/ids.ts';
+import { type BatchProducer, SEQUENCE_MAX } from '../../src/records/batch.ts';
 import type { ProduceReply, ProduceRequest } from '../../src/requests/calls/produce.ts';
 import type { Outcome } from '../../src/testing/simulation/client.ts';
 import type { PartitionHistory } from './checker.ts';

@@ -3,11 +3,11 @@
  * the high watermark, and reports each record to the checker.
  */
 import { crc32c } from '@node-rs/crc32';
-import { batchesIn, hasValidCrc, readNextOffset } from '../../src/model/batch.ts';
 import { failed } from '../../src/model/faults.ts';
 import { id, type Offset } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
-import { openRecords } from '../../src/model/record.ts';
+import { batchesIn, hasValidCrc, readNextOffset } from '../../src/records/batch.ts';
+import { openRecords } from '../../src/records/record.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionHistory } from './checker.ts';
 import { CALL_MS_MAX, failureOf, Workload, type WorkloadContext } from './workload.ts';

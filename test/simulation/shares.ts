@@ -7,7 +7,7 @@
  */
 import { id } from '../../src/model/ids.ts';
 import { TOPICS_MAX } from '../../src/model/limits.ts';
-import type { Topic } from '../../src/model/topic.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Reply, Request } from '../../src/requests/request.ts';
 import type { Outcome } from '../../src/testing/simulation/client.ts';
 import type { Task } from '../../src/testing/simulation/cluster.ts';

@@ -8,7 +8,7 @@ import type { Message } from '../../runtime/actor.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import { World } from '../../runtime/simulated/world.ts';
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
-import type { Topic, TopicSettings } from '../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../src/model/topics/topic.ts';
 import {
   auditTimestamps,
   filterSegment,

@@ -2,7 +2,7 @@
  * A simulated consume-transform-produce application. It writes one output record per input record and commits the input
  * offset in the same transaction. After any error, a new instance resumes from the committed offset.
  */
-import { batchesIn, readBaseOffset, readNextOffset } from '../../src/model/batch.ts';
+
 import { KIB } from '../../src/model/limits.ts';
 import { LEADER_EPOCH } from '../../src/protocols/kafka/broker-constants.ts';
 import { endTxn } from '../../src/protocols/kafka/calls/end-txn.ts';
@@ -13,6 +13,7 @@ import { produce } from '../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../src/protocols/kafka/faults.ts';
+import { batchesIn, readBaseOffset, readNextOffset } from '../../src/records/batch.ts';
 import type { PartitionHistory } from './checker.ts';
 import { breachOfEpoch } from './fetches/epoch-rule.ts';
 import { KafkaWorkload, RESPONSE_MS_MAX } from './kafka-workload.ts';

@@ -6,10 +6,10 @@
 import { crc32c } from '@node-rs/crc32';
 import type { SeededRandom } from '../../runtime/simulated/random.ts';
 import type { World } from '../../runtime/simulated/world.ts';
-import { BATCH_CHECKED_FROM, type BatchProducer, TRANSACTIONAL_FLAG } from '../../src/model/batch.ts';
-import { BatchBuilder } from '../../src/model/batch-builder.ts';
-import { writeInt16, writeInt32 } from '../../src/model/bytes.ts';
+import { writeInt16, writeInt32 } from '../../src/base/bytes.ts';
 import type { FaultCode } from '../../src/model/faults.ts';
+import { BATCH_CHECKED_FROM, type BatchProducer, TRANSACTIONAL_FLAG } from '../../src/records/batch.ts';
+import { BatchBuilder } from '../../src/records/batch-builder.ts';
 import type { Reply } from '../../src/requests/request.ts';
 import { type ClientOptions, type Outcome, SimulatedClient } from '../../src/testing/simulation/client.ts';
 import { HOST, PORT } from './address.ts';

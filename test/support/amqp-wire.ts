@@ -1,11 +1,11 @@
 /** A frame-level AMQP client, for the methods and mistakes that amqplib does not send. */
 import { EventEmitter, once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { textHeader } from '../../src/model/properties.ts';
 import { decodeMethod, FRAME, FRAME_END, FrameWriter, PROTOCOL_HEADER } from '../../src/protocols/amqp/frames.ts';
 import { type FieldType, METHODS, type Method, type MethodName } from '../../src/protocols/amqp/methods.ts';
 import { booleanField, integerField, tableField, textField } from '../../src/protocols/amqp/table.ts';
 import { EMPTY, Reader } from '../../src/protocols/amqp/wire.ts';
+import { textHeader } from '../../src/records/properties.ts';
 
 /** Omitted fields are zero or empty. A `basic.publish` gets a body and the given `properties`. */
 export type Step = readonly [name: MethodName, fields?: Readonly<Record<string, unknown>>] | Uint8Array;

@@ -2,11 +2,11 @@
 
 import { crc32c } from '@node-rs/crc32';
 import fc from 'fast-check';
+import { writeInt64 } from '../../src/base/bytes.ts';
 import { compress, decompress } from '../../src/compression/compression.ts';
-import { type Codec, stampMaxTimestamp } from '../../src/model/batch.ts';
-import { BatchBuilder, type BatchOptions, type Content } from '../../src/model/batch-builder.ts';
-import { writeInt64 } from '../../src/model/bytes.ts';
-import { openRecords } from '../../src/model/record.ts';
+import { type Codec, stampMaxTimestamp } from '../../src/records/batch.ts';
+import { BatchBuilder, type BatchOptions, type Content } from '../../src/records/batch-builder.ts';
+import { openRecords } from '../../src/records/record.ts';
 import { codePoint } from './unicode.ts';
 
 export interface PlainRecord {

@@ -1,6 +1,6 @@
 /** Checked by the compiler alone: a new topic setting or call does not compile until its declaration is complete. */
-import type { QueueRef } from '../../src/model/queue.ts';
-import type { TOPIC_SETTINGS, TopicSettings } from '../../src/model/topic.ts';
+import type { QueueRef } from '../../src/model/queues/queue.ts';
+import type { TOPIC_SETTINGS, TopicSettings } from '../../src/model/topics/topic.ts';
 import { byAction, call, internalCall } from '../../src/requests/call.ts';
 import { loginOnly as needs } from '../../src/requests/needs.ts';
 import { withBytes } from '../../src/requests/shapes/direction.ts';

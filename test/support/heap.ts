@@ -1,5 +1,5 @@
 /** A heap account for tests that do not fill it. */
-import { HeapAccount } from '../../src/model/heap-account.ts';
+import { HeapAccount } from '../../src/model/budgets/heap-account.ts';
 import { GIB } from '../../src/model/limits.ts';
 
 export const largeHeap = () => new HeapAccount({ heapBytes: GIB, accountBytes: GIB });

@@ -1,6 +1,6 @@
 /** Names the queues of this coordinator that a stored message reaches, for a trace. */
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { Whereabouts } from '../../../src/model/trace.ts';
+import type { Whereabouts } from '../../../src/model/queues/trace.ts';
 import { skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
 import { delayOf } from '../../../src/protocols/amqp/delays.ts';
 import type { Addressee } from '../../queue-coordinator/extension.ts';

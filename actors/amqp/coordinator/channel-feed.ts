@@ -1,10 +1,10 @@
 /** The coordinator's side of a channel: its consumers, their prefetch limits and their leases. */
 
+import { assert } from '../../../src/base/assert.ts';
 import { denyIndirect } from '../../../src/core/access/indirect.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
-import { assert } from '../../../src/model/assert.ts';
 import { contentBytes } from '../../../src/model/message.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
 import { consumerArguments } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { tableOf, withExpiration, withTable } from '../../../src/protocols/amqp/properties.ts';

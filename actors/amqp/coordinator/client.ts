@@ -1,11 +1,11 @@
 /** A connection as the coordinator sees it: its identity, its rights and its output window. */
 
 import type { Address } from '../../../runtime/actor.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { runAsOf } from '../../../src/core/access/indirect.ts';
-import type { Action, Principal, Right } from '../../../src/model/access.ts';
+import type { Action, Principal, Right } from '../../../src/model/access/access.ts';
 import type { Cause } from '../../../src/model/activity/refusals.ts';
-import { assert } from '../../../src/model/assert.ts';
-import type { RecordOrigin } from '../../../src/model/plugins.ts';
+import type { RecordOrigin } from '../../../src/model/components/plugins.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import type { AttachCommand, SessionPush } from '../contract.ts';
 import type { Environment } from './environment.ts';

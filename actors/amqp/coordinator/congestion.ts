@@ -2,7 +2,7 @@
  * Finds the local queues that must not grow, so that only their own publishers are blocked. A queue is congested while
  * its ready messages exceed the `unconsumedBytesMax` of the virtual host's topic.
  */
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { Environment } from './environment.ts';
 

@@ -1,6 +1,6 @@
 /** Decides whether a queue may dead-letter a message, and builds the record for its dead-letter exchange. */
 import { denyIndirect } from '../../../src/core/access/indirect.ts';
-import { storageRefusal } from '../../../src/model/app-storage.ts';
+import { storageRefusal } from '../../../src/model/budgets/app-storage.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
 import { keepsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';

@@ -1,10 +1,10 @@
 /** Where a message would go, and the times and priority with which it enters a queue. */
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { NewMessage, PublishedMessage } from '../../../src/model/message.ts';
-import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
 import { DELAY_MS_MAX, delayOf, withDelayServed } from '../../../src/protocols/amqp/delays.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { headerNumber, PROPERTY, textHeader } from '../../../src/records/properties.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import type { AmqpQueue, VirtualHost } from './virtual-host.ts';
 
 type Clock = { now(): number };

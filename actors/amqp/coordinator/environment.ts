@@ -1,5 +1,5 @@
 /** What the parts of the AMQP extension share. */
-import type { Security } from '../../../src/model/access.ts';
+import type { Security } from '../../../src/model/access/access.ts';
 import type { AmqpOptions } from '../../../src/model/amqp/options.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';

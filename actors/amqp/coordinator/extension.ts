@@ -2,13 +2,13 @@
 
 import type { Address } from '../../../runtime/actor.ts';
 import type { Review } from '../../../src/core/access/review.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery } from '../../../src/model/amqp/reports.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage, StoredMessage } from '../../../src/model/message.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { withHistoryMarked } from '../../../src/protocols/amqp/deaths.ts';
 import type {
   Addressee,

@@ -2,15 +2,16 @@
  * Keeps the messages that routing cannot finish: those that reach a delayed exchange, and at-least-once dead letters
  * that no queue accepts. Routing may only add to queues, so the primary puts them in internal ones, and consumes these.
  */
+
+import { assert } from '../../../src/base/assert.ts';
 import { delegationOf, denyIndirect } from '../../../src/core/access/indirect.ts';
 import type { Review } from '../../../src/core/access/review.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
-import type { Principal, Right } from '../../../src/model/access.ts';
+import type { Principal, Right } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
-import { assert } from '../../../src/model/assert.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../../src/model/message.ts';
-import type { Delivery, IndexedQueueRef, QueueSettings } from '../../../src/model/queue.ts';
+import type { Delivery, IndexedQueueRef, QueueSettings } from '../../../src/model/queues/queue.ts';
 import { reachesLimit, rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { HEADER } from '../../../src/protocols/amqp/properties.ts';

@@ -1,5 +1,7 @@
 /** Describes the queues, exchanges, bindings and policies that a user may see. */
-import { CLUSTER } from '../../../src/model/access.ts';
+
+import { fnv1a } from '../../../src/base/text.ts';
+import { CLUSTER } from '../../../src/model/access/access.ts';
 import {
   type Arguments,
   type ManagementAction,
@@ -9,7 +11,6 @@ import {
 } from '../../../src/model/amqp/management.ts';
 import { policyScope } from '../../../src/model/amqp/mapping.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
-import { fnv1a } from '../../../src/model/text.ts';
 import { queueSettingsOf } from '../../../src/protocols/amqp/arguments.ts';
 import { tableToJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';

@@ -1,7 +1,7 @@
 /** Executes the actions of operators and tools, each in a short session with its user's rights. */
 
 import type { Address } from '../../../runtime/actor.ts';
-import { CLUSTER } from '../../../src/model/access.ts';
+import { CLUSTER } from '../../../src/model/access/access.ts';
 import type {
   AmqpChange,
   ChangeOutcome,
@@ -13,7 +13,7 @@ import type {
 import { policyScope } from '../../../src/model/amqp/mapping.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { newUndoId, undoEntry } from '../../../src/model/undo.ts';
+import { newUndoId, undoEntry } from '../../../src/model/operations/undo.ts';
 import { AmqpError, type Reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { checkShort, propertiesFromJson, propertiesToJson, tableFromJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';

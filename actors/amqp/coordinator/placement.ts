@@ -2,8 +2,8 @@
 
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
-import { type QueueUndo, undoEntries } from '../../../src/model/undo.ts';
+import { type QueueUndo, undoEntries } from '../../../src/model/operations/undo.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../../src/model/queues/queue.ts';
 import { rejectsPublishes } from '../../../src/protocols/amqp/arguments.ts';
 import { REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';

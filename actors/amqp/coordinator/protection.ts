@@ -1,8 +1,8 @@
 /** Refuses what would drop the messages of a protected AMQP queue. */
 import type { Policy } from '../../../src/model/amqp/management.ts';
-import { protectedAmqpQueue } from '../../../src/model/protection.ts';
-import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
-import { queueLosses } from '../../../src/model/queue-losses.ts';
+import { protectedAmqpQueue } from '../../../src/model/operations/protection.ts';
+import { QUEUE_DEFAULTS } from '../../../src/model/queues/queue.ts';
+import { queueLosses } from '../../../src/model/queues/queue-losses.ts';
 import { type QueueArguments, queueSettingsOf } from '../../../src/protocols/amqp/arguments.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import type { AmqpQueue, VirtualHost } from './virtual-host.ts';

@@ -1,19 +1,19 @@
 /** Checks a connection's messages against their exchanges, stores them, and reports how they were routed. */
 
 import { delegationOf, denyIndirect } from '../../../src/core/access/indirect.ts';
-import type { Right } from '../../../src/model/access.ts';
-import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { recordBytesMax } from '../../../src/model/batch-builder.ts';
+import type { Right } from '../../../src/model/access/access.ts';
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
-import { textHeader } from '../../../src/model/properties.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
 import { DELAYED_TYPE } from '../../../src/protocols/amqp/arguments.ts';
 import { DELAY_MS_MAX, delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { AmqpError, causeOf, type Reason, reason, reasonOf } from '../../../src/protocols/amqp/errors.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/records/batch.ts';
+import { recordBytesMax } from '../../../src/records/batch-builder.ts';
+import { textHeader } from '../../../src/records/properties.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import type { Denials } from '../../batcher/contract.ts';
 import type { RoutedOutcome } from '../../queue-coordinator/extension.ts';
 import {

@@ -1,11 +1,11 @@
 /** Lists the queues, exchanges or bindings of a virtual host for the admin API, and reviews their recorded users. */
 
+import { sortItems } from '../../../src/base/sort.ts';
 import type { Review } from '../../../src/core/access/review.ts';
-import { CLUSTER, type Principal, type Security } from '../../../src/model/access.ts';
+import { CLUSTER, type Principal, type Security } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../src/model/amqp/reports.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
-import { sortItems } from '../../../src/model/sort.ts';
 import { gather } from '../../messaging/gather.ts';
 import { REPLY_TO } from '../contract.ts';
 import type { Primary } from './primary.ts';

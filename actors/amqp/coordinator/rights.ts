@@ -1,6 +1,6 @@
 /** The rights that AMQP's exchanges, queues and bindings need. */
 import { denyMapping, onTopic } from '../../../src/core/access/indirect.ts';
-import type { Action, Right, Security } from '../../../src/model/access.ts';
+import type { Action, Right, Security } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { ExchangeArguments, QueueArguments } from '../../../src/protocols/amqp/arguments.ts';

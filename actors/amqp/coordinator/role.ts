@@ -1,5 +1,5 @@
 /** What the primary and the secondaries of a virtual host have in common. sync.ts explains how they work together. */
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';

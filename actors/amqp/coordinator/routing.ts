@@ -1,14 +1,14 @@
 /** Adds each committed record to the queues that it reaches. One object serves all records, one at a time. */
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
-import type { Principal } from '../../../src/model/access.ts';
-import { brokerProducerId } from '../../../src/model/broker-producer.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { producerOf, type StoredMessage } from '../../../src/model/message.ts';
-import { headerBytes, headerText } from '../../../src/model/properties.ts';
+import { brokerProducerId } from '../../../src/model/topics/broker-producer.ts';
 import { keepsDeadLetters } from '../../../src/protocols/amqp/arguments.ts';
 import { skipsQueue } from '../../../src/protocols/amqp/deaths.ts';
 import { delayOf } from '../../../src/protocols/amqp/delays.ts';
 import { HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import { headerBytes, headerText } from '../../../src/records/properties.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { type BacklogKind, delayBacklogOf } from './congestion.ts';

@@ -7,12 +7,12 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { withScaledLimits } from '../../../src/model/ordered-topics.ts';
-import { headerBytes } from '../../../src/model/properties.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
+import { withScaledLimits } from '../../../src/model/topics/ordered-topics.ts';
 import { encodeName } from '../../../src/protocols/amqp/names.ts';
 import { copyKeysOf, HEADER } from '../../../src/protocols/amqp/properties.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import { headerBytes } from '../../../src/records/properties.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 import { MappedTopics, type Tags } from '../../queue-coordinator/mapped-topics.ts';
 

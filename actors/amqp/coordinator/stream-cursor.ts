@@ -2,10 +2,10 @@
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
 import { creditOf } from '../../../src/core/delivery/queue.ts';
 import { contentBytes } from '../../../src/model/message.ts';
-import { headerBytes } from '../../../src/model/properties.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
 import type { ConsumerArguments } from '../../../src/protocols/amqp/arguments.ts';
 import { shortText } from '../../../src/protocols/amqp/wire.ts';
+import { headerBytes } from '../../../src/records/properties.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 
 const READ_MESSAGES_MAX = 1_000;

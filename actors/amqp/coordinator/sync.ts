@@ -10,7 +10,7 @@
  * or if the secondary waits for its routing to advance. Otherwise it is sent once a second.
  */
 import type { Unnumbered } from '../../../runtime/ask.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import type { ManagementAction } from '../../../src/model/amqp/management.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';

@@ -1,7 +1,8 @@
 /** Counts the messages that pass through queues and exchanges. */
+
+import { RateSampler } from '../../../src/base/rate-sampler.ts';
 import type { ExchangeStatistics, QueueStatistics, Traffic } from '../../../src/model/amqp/management.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
-import { RateSampler } from '../../../src/model/rate-sampler.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
 
 export interface QueueCounts {
   readonly ready: number;

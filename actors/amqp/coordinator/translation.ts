@@ -5,7 +5,7 @@
 import { type IdMap, NO_IDS, unknownRecord } from '../../../src/core/delivery/translation.ts';
 import { qualifiedName, vhostPrefix } from '../../../src/model/amqp/mapping.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
-import { coordinatorOfScope, type IndexedQueueRef } from '../../../src/model/queue.ts';
+import { coordinatorOfScope, type IndexedQueueRef } from '../../../src/model/queues/queue.ts';
 import { bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import type { ExtensionInit } from '../../queue-coordinator/extension.ts';
 import type { Queues } from '../../queue-coordinator/roles.ts';

@@ -1,10 +1,10 @@
 /** The primary's part in undoing the purge or deletion of a queue. The coordinator that holds the queue keeps its messages. */
 import { declarersOf } from '../../../src/core/access/indirect.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
-import { countText } from '../../../src/model/impact-text.ts';
-import type { QueueUndo } from '../../../src/model/undo.ts';
+import { countText } from '../../../src/model/operations/impact-text.ts';
+import type { QueueUndo } from '../../../src/model/operations/undo.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import type { Client } from './client.ts';

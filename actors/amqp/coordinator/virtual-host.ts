@@ -3,15 +3,14 @@
  * of its coordinators has all of the definitions, but the messages and consumers of only its own queues.
  */
 import type { Timer } from '../../../runtime/actor.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { denyMapping, RepeatedChecks } from '../../../src/core/access/indirect.ts';
-import type { Principal, Security } from '../../../src/model/access.ts';
+import type { Principal, Security } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
-import { assert } from '../../../src/model/assert.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
-import { mergeQueueSettings } from '../../../src/model/queue-settings.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
+import { mergeQueueSettings } from '../../../src/model/queues/queue-settings.ts';
 import { compilePattern } from '../../../src/model/safe-pattern.ts';
 import {
   DELAYED_TYPE,
@@ -38,6 +37,7 @@ import {
   type StoredPolicy,
   withPolicies,
 } from '../../../src/protocols/amqp/policies.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import type { DeadLetterConditions, ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION, type Outgoing, REPLY_TO } from '../contract.ts';
 import type { Environment } from './environment.ts';

@@ -10,15 +10,16 @@
  *
  * Release 0.6.0 ignores the internal queues, and so keeps their messages without delivering them.
  */
+
+import { assert } from '../../../src/base/assert.ts';
 import type { Review } from '../../../src/core/access/review.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
-import { assert } from '../../../src/model/assert.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { Delivery, QueueSettings } from '../../../src/model/queue.ts';
+import type { Delivery, QueueSettings } from '../../../src/model/queues/queue.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { AMQP_EXTENSION } from '../contract.ts';

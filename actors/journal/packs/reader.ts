@@ -4,10 +4,10 @@
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import { copyBytes } from '../../../src/base/copy.ts';
 import { extentBytes } from '../../../src/core/log/format/pack.ts';
 import { JOURNAL_FOLDER } from '../../../src/core/log/format/paths.ts';
 import type { Pack, PackedExtent } from '../../../src/core/log/journal/pack-set.ts';
-import { copyBytes } from '../../../src/model/copy.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 

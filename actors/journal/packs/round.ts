@@ -4,8 +4,8 @@
  * may not know of the pack, so the journal must not do that by itself.
  */
 import type { Address, Context } from '../../../runtime/actor.ts';
+import type { Crc32c } from '../../../src/base/crc.ts';
 import type { Pack } from '../../../src/core/log/journal/pack-set.ts';
-import type { Crc32c } from '../../../src/model/crc.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { type JournalRequest, type JournalResponse, journalClient } from '../contract.ts';

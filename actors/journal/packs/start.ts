@@ -1,6 +1,7 @@
 /** Reads the directories of this shard's packs, and of those written with a different shard count. Disk errors throw. */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import type { Crc32c } from '../../../src/base/crc.ts';
 import { directoryBytes, PackDirectory } from '../../../src/core/log/format/pack.ts';
 import {
   directoryCopyPath,
@@ -10,7 +11,6 @@ import {
   parseUnfinishedPack,
 } from '../../../src/core/log/format/paths.ts';
 import type { Pack } from '../../../src/core/log/journal/pack-set.ts';
-import type { Crc32c } from '../../../src/model/crc.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 export interface PacksStart {

@@ -1,12 +1,12 @@
 /** Writes one pack through a buffer, as its extents arrive. The file gets its name only when it is complete and durable. */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import { copyBytes } from '../../../src/base/copy.ts';
+import type { Crc32c } from '../../../src/base/crc.ts';
 import { type Extent, extentBytes, PackDirectory, type Row } from '../../../src/core/log/format/pack.ts';
 import { JOURNAL_FOLDER, packFileName, unfinishedPackPath } from '../../../src/core/log/format/paths.ts';
 import type { Pack } from '../../../src/core/log/journal/pack-set.ts';
 import { ceilBlock, type Memory } from '../../../src/core/log/partition/chunk.ts';
-import { copyBytes } from '../../../src/model/copy.ts';
-import type { Crc32c } from '../../../src/model/crc.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { copyDirectory } from './directory-copy.ts';
 

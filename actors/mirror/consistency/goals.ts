@@ -2,11 +2,12 @@
  * Where the source's partitions ended just after some offsets or state were read. These may rest on any record before
  * those ends, so they take effect only once the copies have reached them.
  */
-import { batchesIn, readNextOffset, readProducerId } from '../../../src/model/batch.ts';
-import { isControl, isTransactional } from '../../../src/model/control.ts';
+
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { batchesIn, readNextOffset, readProducerId } from '../../../src/records/batch.ts';
+import { isControl, isTransactional } from '../../../src/records/control.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { ongoingProducers } from '../kafka/administration.ts';

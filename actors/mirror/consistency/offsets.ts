@@ -2,12 +2,13 @@
  * Keeps the groups' offsets in step with the source. An application may have written its output to any topic before it
  * committed, so offsets take effect only once all copies have reached the {@link Goals} that were read after them.
  */
-import { mayBeOwned } from '../../../src/model/components.ts';
+
+import { quoteShort } from '../../../src/base/text.ts';
+import { mayBeOwned } from '../../../src/model/components/components.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument, rewindOf } from '../../../src/model/mirror/documents.ts';
 import { selectsTopic } from '../../../src/model/mirror/spec.ts';
-import { quoteShort } from '../../../src/model/text.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import type { SourceOffset } from '../kafka/administration.ts';

@@ -6,11 +6,11 @@
  * a deposed leader would show, so with several brokers it counts only if it lasts, and all of them name the same leaders.
  */
 import { hasDiverged, toCopyable } from '../../../src/core/mirror/batches.ts';
-import { mayHaveGaps } from '../../../src/model/erasure.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { holdOf, type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
-import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import { mayHaveGaps } from '../../../src/model/topics/erasure.ts';
+import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { placeHold } from '../hold.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';

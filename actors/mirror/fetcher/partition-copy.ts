@@ -1,14 +1,14 @@
 /** The copy of one partition at its leader. Its progress is the local log end, so it keeps nothing that a crash could lose. */
 
+import { assert } from '../../../src/base/assert.ts';
 import { type Anchor, hasDiverged, lastAnchorIn, toCopyable } from '../../../src/core/mirror/batches.ts';
-import { assert } from '../../../src/model/assert.ts';
-import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/model/batch-range.ts';
-import { mayHaveGaps } from '../../../src/model/erasure.ts';
+import { STALL_MS } from '../../../src/model/components/stalls.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import type { MirrorCause, MirrorProblem, Skipped } from '../../../src/model/mirror/reports.ts';
-import { STALL_MS } from '../../../src/model/stalls.ts';
-import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import { mayHaveGaps } from '../../../src/model/topics/erasure.ts';
+import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
+import { type BatchRange, checkContinuation, RANGE_OFFSETS_MAX } from '../../../src/records/batch-range.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasAnchor } from '../consistency/anchors.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';

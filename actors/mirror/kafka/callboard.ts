@@ -1,9 +1,9 @@
 /** Reads what only a Callboard source can show. */
 
-import type { AclRule } from '../../../src/model/access.ts';
+import type { AclRule } from '../../../src/model/access/access.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { type BatchSummary, COPIED_LOGS, type StateCut, type TopicFacts } from '../../../src/model/mirror/state.ts';
-import { checkTopicSettings, type Shortening } from '../../../src/model/topic.ts';
+import { checkTopicSettings, type Shortening } from '../../../src/model/topics/topic.ts';
 import { mirrorSource } from '../../../src/protocols/kafka/calls/mirror-source.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Task } from '../../messaging/task.ts';

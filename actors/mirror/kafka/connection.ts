@@ -1,7 +1,7 @@
 /** A connection to one broker of the source, which speaks Kafka's protocol as a client. */
 import type { ClientTls, Socket } from '../../../runtime/ports.ts';
-import { readInt32 } from '../../../src/model/bytes.ts';
-import { formatHostPort } from '../../../src/model/host-port.ts';
+import { readInt32 } from '../../../src/base/bytes.ts';
+import { formatHostPort } from '../../../src/base/host-port.ts';
 import { BATCH_BYTES_MAX, KIB, MIB } from '../../../src/model/limits.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { MIRROR_CLIENT_ID } from '../../../src/protocols/kafka/calls/mirror-source.ts';

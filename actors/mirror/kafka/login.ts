@@ -1,5 +1,5 @@
 /** The client's side of SASL on a connection to the source. */
-import type { ScramMechanism } from '../../../src/model/access.ts';
+import type { ScramMechanism } from '../../../src/model/access/access.ts';
 import type { MirrorSpec } from '../../../src/model/mirror/spec.ts';
 import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';

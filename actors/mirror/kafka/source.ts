@@ -1,7 +1,7 @@
 /** A client of the source cluster: its brokers, topics, offsets and records. */
 
-import { groupBy } from '../../../src/model/collections.ts';
-import { parseHostPort } from '../../../src/model/host-port.ts';
+import { groupBy } from '../../../src/base/collections.ts';
+import { parseHostPort } from '../../../src/base/host-port.ts';
 import type { Mirror, MirrorSecrets } from '../../../src/model/mirror/documents.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';

@@ -2,7 +2,7 @@
 
 import { planRules } from '../../../src/core/access/mirrored-rules.ts';
 import { AUTH_NAMESPACE } from '../../../src/core/access/policy.ts';
-import type { AclRule } from '../../../src/model/access.ts';
+import type { AclRule } from '../../../src/model/access/access.ts';
 import { vhostOf, vhostPrefix } from '../../../src/model/amqp/mapping.ts';
 import { type Mirror, mirrorDocumentsUnder, mirrorKeys } from '../../../src/model/mirror/documents.ts';
 import type { Task } from '../../messaging/task.ts';

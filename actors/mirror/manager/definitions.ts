@@ -1,7 +1,7 @@
 /** Creates, changes and deletes mirrors. A definition is stored only after the source has accepted it. */
 
+import { formatHostPort } from '../../../src/base/host-port.ts';
 import { fault } from '../../../src/model/faults.ts';
-import { formatHostPort } from '../../../src/model/host-port.ts';
 import { type DocumentWrite, ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
 import {
   type Mirror,
@@ -14,7 +14,7 @@ import {
 } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, isStateTopic, MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import { MIRROR_MECHANISMS, MIRRORS_MAX, type MirrorOptions, type MirrorSpec } from '../../../src/model/mirror/spec.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { freshUuid } from '../../uuid.ts';
 import { attempt, MirrorError, type MirrorHost, refusal, sourceError } from '../host.ts';

@@ -4,13 +4,13 @@
  * a record with the same timestamp and content. Each twin stands for one record. A record in doubt is not recognized.
  */
 
-import { BATCH_HEADER_BYTES, batchesIn, isCompressed, readProducerId } from '../../../src/model/batch.ts';
-import { isBrokerProducer } from '../../../src/model/broker-producer.ts';
-import { partitionPoint } from '../../../src/model/collections.ts';
-import { isTransactional } from '../../../src/model/control.ts';
-import { murmur2 } from '../../../src/model/key-hash.ts';
-import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
-import { Records } from '../../../src/model/record.ts';
+import { partitionPoint } from '../../../src/base/collections.ts';
+import { isBrokerProducer } from '../../../src/model/topics/broker-producer.ts';
+import { BATCH_HEADER_BYTES, batchesIn, isCompressed, readProducerId } from '../../../src/records/batch.ts';
+import { isTransactional } from '../../../src/records/control.ts';
+import { murmur2 } from '../../../src/records/key-hash.ts';
+import { DEAD_LETTER, headerText } from '../../../src/records/properties.ts';
+import { Records } from '../../../src/records/record.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError } from '../host.ts';
 import { offsetsOf } from '../kafka/administration.ts';

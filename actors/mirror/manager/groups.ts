@@ -1,11 +1,12 @@
 /** Reads the committed offsets of the source's groups, stores them here, and removes those that it has deleted. */
+
+import { quoteShort } from '../../../src/base/text.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
-import type { KafkaCommit } from '../../../src/model/group.ts';
+import type { KafkaCommit } from '../../../src/model/groups/group.ts';
 import { GROUP_PARTITIONS, id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { matchesAny } from '../../../src/model/mirror/spec.ts';
-import { quoteShort } from '../../../src/model/text.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { type CoordinatorRequest, type CoordinatorResponse, coordinatorAddress } from '../../coordinator/contract.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Task } from '../../messaging/task.ts';

@@ -1,10 +1,10 @@
 /** Says what a promotion, a deletion or a reverse does to messages. */
 
-import type { Impact } from '../../../src/model/impact.ts';
-import { countText, messagesText } from '../../../src/model/impact-text.ts';
 import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
+import { countText, messagesText } from '../../../src/model/operations/impact-text.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { some } from './definitions.ts';

@@ -1,5 +1,5 @@
 /** Gives a reversal the options of the mirror that the other side has promoted, which is called the first mirror. */
-import { groupBy } from '../../../src/model/collections.ts';
+import { groupBy } from '../../../src/base/collections.ts';
 import type { Selection } from '../../../src/model/mirror/documents.ts';
 import { type MirrorSpec, matchesAny, matchesGlob, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';

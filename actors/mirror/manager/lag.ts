@@ -1,7 +1,7 @@
 /** Measures how far each mirrored partition is behind its source. */
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { isSameTopic, type Source, type SourceTopic } from '../kafka/source.ts';

@@ -4,7 +4,7 @@
  */
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
-import { type Topic, waitsFor } from '../../../src/model/topic.ts';
+import { type Topic, waitsFor } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { OffsetsCopy } from '../consistency/offsets.ts';
 import { type MirrorHost, sourceError } from '../host.ts';

@@ -6,7 +6,7 @@ import type { CopiedState, MirrorPromotion, PromotedTopic, Skipped } from '../..
 import { missingOffsets } from '../../../src/model/mirror/reports.ts';
 import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
 import { attachmentOf, DEFERRAL_MS } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';

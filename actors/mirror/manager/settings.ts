@@ -2,6 +2,7 @@
 
 import type { MirrorStep } from '../../../src/core/catalog/mirrors.ts';
 import { mapsExchange } from '../../../src/model/amqp/mapping.ts';
+import { STORE_SOURCE } from '../../../src/model/components/plugins.ts';
 import { SCHEMAS_NAMESPACE, schemaDocumentKey } from '../../../src/model/metadata/schemas.ts';
 import {
   ATTACHMENTS,
@@ -12,9 +13,14 @@ import {
   type TopicFacts,
 } from '../../../src/model/mirror/state.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
-import { STORE_SOURCE } from '../../../src/model/plugins.ts';
-import { TOPIC_DEFAULTS, TOPIC_SETTING_NAMES, TOPIC_SETTINGS, type Topic, waitsFor } from '../../../src/model/topic.ts';
-import { namesOf, picked, withoutInheritedDiscarding } from '../../../src/model/topic-defaults.ts';
+import {
+  TOPIC_DEFAULTS,
+  TOPIC_SETTING_NAMES,
+  TOPIC_SETTINGS,
+  type Topic,
+  waitsFor,
+} from '../../../src/model/topics/topic.ts';
+import { namesOf, picked, withoutInheritedDiscarding } from '../../../src/model/topics/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { changeRegistry } from '../schemas/local.ts';

@@ -5,8 +5,8 @@
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
-import { shorteningsOf } from '../../../src/model/shortened-retention.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { shorteningsOf } from '../../../src/model/operations/shortened-retention.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 

@@ -1,5 +1,6 @@
 /** Builds a mirror's status and metrics from what its sync knows. */
-import type { EmitMetric } from '../../../src/model/metrics.ts';
+import type { EmitMetric } from '../../../src/model/activity/metrics.ts';
+import { stalledSinceOf } from '../../../src/model/components/stalls.ts';
 import {
   mirrorDocumentsUnder,
   mirrorKeys,
@@ -15,8 +16,7 @@ import type {
   MirrorSummary,
   PastPromotion,
 } from '../../../src/model/mirror/reports.ts';
-import { stalledSinceOf } from '../../../src/model/stalls.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import type { MirrorSync } from './sync.ts';
 

@@ -3,16 +3,16 @@
  * `false` until the queue consumes the copy, and tells the next promotion that the queue is from before the reversal.
  */
 
+import { fnv1a } from '../../../src/base/text.ts';
 import type { PartitionBacklog } from '../../../src/core/delivery/backlog.ts';
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { id, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorDocumentsUnder, mirrorKeys } from '../../../src/model/mirror/documents.ts';
-import { declaredSettings, definitionOf } from '../../../src/model/named-queue.ts';
-import { coordinatorOfPartition } from '../../../src/model/queue.ts';
-import { UNACKED_MAX } from '../../../src/model/queue-settings.ts';
-import { fnv1a } from '../../../src/model/text.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { declaredSettings, definitionOf } from '../../../src/model/queues/named-queue.ts';
+import { coordinatorOfPartition } from '../../../src/model/queues/queue.ts';
+import { UNACKED_MAX } from '../../../src/model/queues/queue-settings.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';

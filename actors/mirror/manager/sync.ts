@@ -14,7 +14,7 @@ import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { adoptionOf } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { Goals } from '../consistency/goals.ts';
 import { OffsetsCopy } from '../consistency/offsets.ts';

@@ -1,13 +1,13 @@
 /** Decides what each of the source's topics needs here: a new copy, a change, a reversal, or nothing. */
 
+import { STORE_SOURCE } from '../../../src/model/components/plugins.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { isReadOnly, isRewound, type MirrorLink, type TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
 import { MIRROR_TOPICS_MAX, matchesAny, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
-import { STORE_SOURCE } from '../../../src/model/plugins.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
-import { namesOf } from '../../../src/model/topic-defaults.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
+import { namesOf } from '../../../src/model/topics/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { bypassOf } from '../interceptors.ts';

@@ -1,11 +1,11 @@
 /** Compares mirrored topics with their source. */
 import { toCopyable } from '../../../src/core/mirror/batches.ts';
 import type { RecordDigests } from '../../../src/core/mirror/digests.ts';
-import { mayHaveGaps } from '../../../src/model/erasure.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { VerifiedTopic } from '../../../src/model/mirror/reports.ts';
-import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import { mayHaveGaps } from '../../../src/model/topics/erasure.ts';
+import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { isOutOfRange, isSameTopic, type Source, type SourcePartition } from '../kafka/source.ts';

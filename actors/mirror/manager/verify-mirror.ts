@@ -2,7 +2,7 @@
 import type { MirrorVerification } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
 import { ATTACHMENTS, type Attachment, attachmentOf } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { Source } from '../kafka/source.ts';

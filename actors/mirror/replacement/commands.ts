@@ -1,11 +1,12 @@
 /** The commands that begin a rewind, and that promote a mirror whose topics are being replaced. */
-import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
-import { messagesText } from '../../../src/model/impact-text.ts';
+
 import { holdOf, type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
 import { isRewound } from '../../../src/model/mirror/link.ts';
 import type { MirrorPromotion, PromotedTopic } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import { messagesText } from '../../../src/model/operations/impact-text.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { liftHold, placeHold } from '../hold.ts';
 import { type MirrorHost, refusal } from '../host.ts';

@@ -3,11 +3,13 @@
  * copies are then promoted by force. The saved state is adopted, but also kept. At the end, the state that rests on the
  * promoted topics is removed, and the replacements take over. Neither step needs the source.
  */
+
+import { groupBy } from '../../../src/base/collections.ts';
+import { quoteShort } from '../../../src/base/text.ts';
 import { AUTH_NAMESPACE } from '../../../src/core/access/policy.ts';
-import { groupBy } from '../../../src/model/collections.ts';
-import { groupOfPlugin } from '../../../src/model/components.ts';
-import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
+import { groupOfPlugin } from '../../../src/model/components/components.ts';
 import { SCHEMAS_NAMESPACE } from '../../../src/model/metadata/schemas.ts';
+import type { DocumentNamespace } from '../../../src/model/metadata/state-kinds.ts';
 import {
   type Mirror,
   mirrorDocumentsUnder,
@@ -20,10 +22,9 @@ import { isReadOnly, type StoredLink } from '../../../src/model/mirror/link.ts';
 import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
 import { matchesGlob, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { adoptionOf, DEFINITIONS, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
-import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
-import { quoteShort } from '../../../src/model/text.ts';
-import type { Topic } from '../../../src/model/topic.ts';
-import { namesOf } from '../../../src/model/topic-defaults.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { namesOf } from '../../../src/model/topics/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
 import { some, storing } from '../manager/definitions.ts';

@@ -7,7 +7,7 @@ import type { DiskSpace } from '../../../runtime/ports.ts';
 import { type Mirror, mirrorDocumentsUnder } from '../../../src/model/mirror/documents.ts';
 import { replacementNameOf, type StoredLink } from '../../../src/model/mirror/link.ts';
 import { attachmentOf, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { showBytes } from '../../../src/model/units.ts';
 import { resume } from '../../messaging/continuation.ts';
 import { type Task, wait } from '../../messaging/task.ts';

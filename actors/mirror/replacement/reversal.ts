@@ -14,7 +14,7 @@ import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorKeys, mirrorNamed, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import { isRewound, MIRROR_DOCUMENTS, replacementNameOf } from '../../../src/model/mirror/link.ts';
 import type { MirrorProblem } from '../../../src/model/mirror/reports.ts';
-import { isCompacted, TOPIC_SETTINGS, type Topic } from '../../../src/model/topic.ts';
+import { isCompacted, TOPIC_SETTINGS, type Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { liftHold } from '../hold.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';

@@ -8,7 +8,7 @@ import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { SetAsideReport } from '../../../src/model/mirror/reports.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import type { SourceTopic } from '../kafka/source.ts';

@@ -1,10 +1,10 @@
 /** Finds the records that a local topic shares with the source's, and fills its replacement with them. */
 import { batchDigests } from '../../../src/core/mirror/digests.ts';
-import { batchesIn, readNextOffset } from '../../../src/model/batch.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
+import { batchesIn, readNextOffset } from '../../../src/records/batch.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasAnchor } from '../consistency/anchors.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';

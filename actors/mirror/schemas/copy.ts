@@ -5,6 +5,8 @@
  * what it has copied of each subject. Only that follows the source's later changes, and whatever was registered or set
  * here stays. A reversal counts everything as copied, because the promoted side had taken over this registry.
  */
+
+import { quoteShort } from '../../../src/base/text.ts';
 import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import type { CompatibilityLevel, Schema, SubjectVersion } from '../../../src/model/metadata/schemas.ts';
 import {
@@ -14,7 +16,6 @@ import {
   mirrorKeys,
   readMirrorDocument,
 } from '../../../src/model/mirror/documents.ts';
-import { quoteShort } from '../../../src/model/text.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
 import { changeRegistry, lastIdOf, localSchemas, localUsesOf, schemaWrite } from './local.ts';

@@ -1,4 +1,6 @@
 /** Reads the source's schema registry through Confluent's REST API. */
+
+import { quoteShort } from '../../../src/base/text.ts';
 import {
   COMPATIBILITY_LEVELS,
   type CompatibilityLevel,
@@ -6,7 +8,6 @@ import {
   type Schema,
 } from '../../../src/model/metadata/schemas.ts';
 import type { MirrorSpec } from '../../../src/model/mirror/spec.ts';
-import { quoteShort } from '../../../src/model/text.ts';
 import { resume } from '../../messaging/continuation.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { type MirrorHost, sourceError } from '../host.ts';

@@ -20,7 +20,7 @@ import {
 } from '../../../src/model/mirror/documents.ts';
 import { isRewound, STATE_TOPIC } from '../../../src/model/mirror/link.ts';
 import { adoptionOf, POSITION, type SavedCut, type StateCut } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Goals } from '../consistency/goals.ts';
 import { placeHold } from '../hold.ts';

@@ -2,11 +2,11 @@
 
 import { PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
 import { findVhost } from '../../../src/model/amqp/vhosts.ts';
+import { STREAM_POSITION } from '../../../src/model/components/plugins.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { matchesAny, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { DEFINITIONS, POSITION } from '../../../src/model/mirror/state.ts';
-import { STREAM_POSITION } from '../../../src/model/plugins.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import type { Plan } from './plan.ts';

@@ -4,6 +4,9 @@
  * move, the promoted side's summary decides. A record in doubt is not recognized.
  */
 import type { Target } from '../../../src/core/delivery/schedule/schedule.ts';
+import { id, type PartitionId, SCHEDULER_PARTITIONS, type TopicId } from '../../../src/model/ids.ts';
+import { REPEAT_HEADER } from '../../../src/model/queues/repeat.ts';
+import { brokerProducerId } from '../../../src/model/topics/broker-producer.ts';
 import {
   BATCH_HEADER_BYTES,
   isCompressed,
@@ -11,12 +14,9 @@ import {
   readBaseSequence,
   readProducerEpoch,
   readProducerId,
-} from '../../../src/model/batch.ts';
-import { brokerProducerId } from '../../../src/model/broker-producer.ts';
-import { id, type PartitionId, SCHEDULER_PARTITIONS, type TopicId } from '../../../src/model/ids.ts';
-import { headerText } from '../../../src/model/properties.ts';
-import { Records } from '../../../src/model/record.ts';
-import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
+} from '../../../src/records/batch.ts';
+import { headerText } from '../../../src/records/properties.ts';
+import { Records } from '../../../src/records/record.ts';
 import type { Task } from '../../messaging/task.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';

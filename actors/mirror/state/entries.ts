@@ -1,10 +1,10 @@
 /** Maps one side's references to records to this cluster's logs. Relocated records are copied when they are first needed. */
 
 import { withOriginTopic } from '../../../src/core/delivery/record-decoding.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import type { RecordLocation } from '../../../src/model/message.ts';
-import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Locations } from '../../queue-coordinator/translation.ts';
 import { append, NOT_COPIED, type Side } from './side.ts';

@@ -5,7 +5,7 @@ import { holdsPayloads, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import { COPIED_LOGS, COPIED_LOGS_SETTINGS, type LogSpan } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MirrorError, type MirrorHost, sourceError } from '../host.ts';
 import { sourceBatches } from '../kafka/callboard.ts';

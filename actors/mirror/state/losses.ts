@@ -8,12 +8,13 @@
  * it still reaches back that far. A repeating message counts as lost if it is neither in the list nor in the replayed
  * state.
  */
+
+import { groupBy } from '../../../src/base/collections.ts';
 import type { Schedule } from '../../../src/core/delivery/schedule/schedule.ts';
-import { groupBy } from '../../../src/model/collections.ts';
 import { id, type PartitionId, SCHEDULER_PARTITIONS } from '../../../src/model/ids.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
-import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { REPEAT_HEADER } from '../../../src/model/queues/repeat.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import { Side } from './side.ts';

@@ -1,13 +1,13 @@
 /** Decides which of the source's units a promotion adopts, and which of this cluster's they replace. */
 
+import { groupBy } from '../../../src/base/collections.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
-import { groupBy } from '../../../src/model/collections.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
 import type { TopicOrigin } from '../../../src/model/mirror/link.ts';
 import type { Stage } from '../../../src/model/mirror/state.ts';
-import type { QueueRef } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { QueueRef } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { MirrorHost } from '../host.ts';
 import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } from './survey.ts';
 

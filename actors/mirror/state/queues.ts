@@ -5,7 +5,7 @@
 import type { Follower } from '../../../src/core/delivery/following.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
 import { AmqpMerge, type AmqpPlan } from '../../amqp/coordinator/translation.ts';
 import type { Task } from '../../messaging/task.ts';

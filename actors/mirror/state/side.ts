@@ -1,15 +1,15 @@
 /** Reads one cluster's state logs outside their owners, and maps that cluster's ids to those of this one. */
 import { decodeScheduleRecord, Schedule, type ScheduleRecord } from '../../../src/core/delivery/schedule/schedule.ts';
 import { TranslationError } from '../../../src/core/delivery/translation.ts';
-import { BATCH_HEADER_BYTES, batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { FIRST_SCHEDULER_PARTITION, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
+import type { ExtensionName } from '../../../src/model/metadata/state-kinds.ts';
 import type { LogSpan } from '../../../src/model/mirror/state.ts';
-import { type RecordHeader, Records } from '../../../src/model/record.ts';
-import type { ExtensionName } from '../../../src/model/state-kinds.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES, batchesIn, readBaseOffset } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { type RecordHeader, Records } from '../../../src/records/record.ts';
 import { checkAmqpRecord } from '../../amqp/coordinator/translation.ts';
 import { actorsInUse } from '../../delivery/in-use.ts';
 import { catching, type Task } from '../../messaging/task.ts';

@@ -1,7 +1,7 @@
 /** Appends a snapshot to a state log whose owner is suspended. It replaces the state once its end is committed. */
-import { assert } from '../../../src/model/assert.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { assert } from '../../../src/base/assert.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { Task } from '../../messaging/task.ts';
 import { SNAPSHOT_VALUES } from '../../state/record.ts';
 import type { MirrorHost } from '../host.ts';

@@ -1,8 +1,8 @@
 /** Divides the topics of a promotion among the saved cuts, so that no adopted state rests on a record that is missing. */
-import { groupBy } from '../../../src/model/collections.ts';
+import { groupBy } from '../../../src/base/collections.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { SavedCut, Stage } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { MirrorHost } from '../host.ts';
 import { withDependents } from './cuts.ts';

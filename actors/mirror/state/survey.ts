@@ -2,11 +2,11 @@
 
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import type { Schedule } from '../../../src/core/delivery/schedule/schedule.ts';
-import type { Delegation, Principal } from '../../../src/model/access.ts';
+import type { Delegation, Principal } from '../../../src/model/access/access.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
-import { resultsTopicOf } from '../../../src/model/job.ts';
-import { coordinatorOfPartition, type QueueRef, RELOCATION_LOG } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { resultsTopicOf } from '../../../src/model/queues/job.ts';
+import { coordinatorOfPartition, type QueueRef, RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
 import { type AmqpItem, type AmqpSources, amqpItemsOf } from '../../amqp/coordinator/translation.ts';
 import type { Task } from '../../messaging/task.ts';

@@ -1,6 +1,6 @@
 /** The steps with which a promotion or a restore suspends state logs, and replaces their state. */
 
-import { assert } from '../../../src/model/assert.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { FIRST_SCHEDULER_PARTITION, type PartitionId } from '../../../src/model/ids.ts';
 import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';

@@ -1,9 +1,9 @@
 /** Names the sessions and shared subscriptions of this coordinator that match a stored message, for a trace. */
 import type { StoredMessage } from '../../../src/model/message.ts';
-import { headerText } from '../../../src/model/properties.ts';
-import type { IndexedQueueRef } from '../../../src/model/queue.ts';
-import { oneOfStates, type Whereabouts } from '../../../src/model/trace.ts';
+import type { IndexedQueueRef } from '../../../src/model/queues/queue.ts';
+import { oneOfStates, type Whereabouts } from '../../../src/model/queues/trace.ts';
 import { HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
+import { headerText } from '../../../src/records/properties.ts';
 import type { Addressee } from '../../queue-coordinator/extension.ts';
 import { isKeptOut } from './app-isolation.ts';
 import type { Environment } from './environment.ts';

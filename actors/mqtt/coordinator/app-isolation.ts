@@ -3,8 +3,8 @@
  * apps, that would use up the storage of one and reveal its traffic to the other, so those are checked before they are queued.
  */
 import { runAsOf } from '../../../src/core/access/indirect.ts';
-import type { Principal } from '../../../src/model/access.ts';
-import { APP_DOCUMENTS, appOfTopic, findApp } from '../../../src/model/app.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
+import { APP_DOCUMENTS, appOfTopic, findApp } from '../../../src/model/budgets/app.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { authorizeName } from '../rights.ts';
 import type { Environment } from './environment.ts';

@@ -1,12 +1,12 @@
 /** What the parts of the MQTT extension share: the host, the settings, and requests to the other coordinators. */
 
-import type { Security } from '../../../src/model/access.ts';
+import type { Security } from '../../../src/model/access/access.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
 import type { MqttTotals } from '../../../src/model/mqtt/reports.ts';
-import { coordinatorOfScope, type IndexedQueueRef, type QueueSettings } from '../../../src/model/queue.ts';
+import { coordinatorOfScope, type IndexedQueueRef, type QueueSettings } from '../../../src/model/queues/queue.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import {
   type QueueCoordinatorRequest,

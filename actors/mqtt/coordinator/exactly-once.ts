@@ -5,10 +5,10 @@
  */
 
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
-import { storageRefusal } from '../../../src/model/app-storage.ts';
+import { storageRefusal } from '../../../src/model/budgets/app-storage.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
-import { flushIntervalOf } from '../../../src/model/topic.ts';
+import { flushIntervalOf } from '../../../src/model/topics/topic.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { mqttOrigin } from '../../plugins/origin.ts';
 import { DEFERRED } from '../../state/proposals.ts';

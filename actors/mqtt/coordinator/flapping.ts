@@ -1,6 +1,7 @@
 /** Bans client ids that reconnect too often. The counts live in memory, so a failover lifts the bans. */
+
+import type { HeapCharge } from '../../../src/model/budgets/heap-charge.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 

@@ -3,8 +3,8 @@
  * them with a right to read. A guest therefore gets a group of its own, whose name has a suffix. A guest is an app outside
  * its own names, or a user who may only read the names of an app.
  */
-import type { Principal } from '../../../src/model/access.ts';
-import { findApp } from '../../../src/model/app.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
+import { findApp } from '../../../src/model/budgets/app.ts';
 import { type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
 import type { Environment } from './environment.ts';
 import type { Session } from './session.ts';

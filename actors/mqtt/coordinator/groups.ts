@@ -5,14 +5,14 @@
  */
 
 import type { Address, Timer } from '../../../runtime/actor.ts';
+import { takeNext } from '../../../src/base/take-next.ts';
 import type { Consumer, QueueTraits } from '../../../src/core/delivery/consumer.ts';
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
+import { accountOf } from '../../../src/model/budgets/usage.ts';
+import type { RecordOrigin } from '../../../src/model/components/plugins.ts';
 import { failed, ok } from '../../../src/model/faults.ts';
 import { OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
-import type { RecordOrigin } from '../../../src/model/plugins.ts';
-import { coordinatorOfScope, type Delivery } from '../../../src/model/queue.ts';
-import { takeNext } from '../../../src/model/take-next.ts';
-import { accountOf } from '../../../src/model/usage.ts';
+import { coordinatorOfScope, type Delivery } from '../../../src/model/queues/queue.ts';
 import { tagPrefix, tagQos, tagRetain } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { RETURN_MS_MAX } from '../../queue-coordinator/contract.ts';

@@ -3,7 +3,7 @@
  * or QoS 2 messages behind, which take other paths to the log. The next connection publishes only once they are stored.
  */
 
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { Mover } from '../../delivery/mover.ts';
 import type { Session } from './session.ts';

@@ -6,7 +6,7 @@
  * that the log has lost, and would discard the next messages that use them. So only the first {@link UNSYNCED_IDS} ids are
  * used without an fsync, and all of them are released after a power failure.
  */
-import { assert } from '../../../src/model/assert.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { PACKET_ID_MAX } from '../../../src/protocols/mqtt/packets.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 

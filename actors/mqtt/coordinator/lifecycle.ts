@@ -5,7 +5,7 @@ import { NO_IDS } from '../../../src/core/routing/matcher.ts';
 import { type Fault, fault, ok } from '../../../src/model/faults.ts';
 import type { DisconnectReason } from '../../../src/model/mqtt/events.ts';
 import { isSystemName, OPTION, parseFilter } from '../../../src/model/mqtt/topics.ts';
-import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
+import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queues/queue.ts';
 import { NEVER_EXPIRES } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import type { ConnectCommand, Connected, ResumeCommand, Resumed, WillAction } from '../contract.ts';

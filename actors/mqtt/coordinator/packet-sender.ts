@@ -1,19 +1,19 @@
 /** The packets that a session's coordinator sends to one MQTT connection. */
 
 import type { Address } from '../../../runtime/actor.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
-import type { Principal } from '../../../src/model/access.ts';
-import { assert } from '../../../src/model/assert.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { DropReason } from '../../../src/model/mqtt/events.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
-import { mayKeep, unpinned } from '../../../src/model/payload.ts';
-import { expiryGraceMs } from '../../../src/model/properties.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
 import { Encoder } from '../../../src/protocols/mqtt/encoder.ts';
 import { NO_PROPERTIES, PACKET_ID_MAX, type Properties, type Qos } from '../../../src/protocols/mqtt/packets.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { expiryOf, isPlain, propertiesOf } from '../../../src/protocols/mqtt/records.ts';
+import { mayKeep, unpinned } from '../../../src/records/payload.ts';
+import { expiryGraceMs } from '../../../src/records/properties.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import { ACK, type ConnectCommand, type LinkHistory, OUTPUT_WINDOW_BYTES, type SessionPush } from '../contract.ts';
 import { BorrowedIds } from './borrowed-ids.ts';
 import type { Environment } from './environment.ts';

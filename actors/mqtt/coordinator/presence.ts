@@ -3,11 +3,11 @@
  * `mqtt.eventsTopic`. A client has one coordinator, so its events keep their order wherever it connects.
  */
 
-import type { HeapCharge } from '../../../src/model/heap-charge.ts';
+import { takeNext } from '../../../src/base/take-next.ts';
+import type { HeapCharge } from '../../../src/model/budgets/heap-charge.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { type DropReason, jsonOf, type MqttEvent, type MqttEventDetail } from '../../../src/model/mqtt/events.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import { takeNext } from '../../../src/model/take-next.ts';
+import { PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { relayAddress } from '../contract.ts';
 import type { Environment } from './environment.ts';

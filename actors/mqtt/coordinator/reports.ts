@@ -1,4 +1,6 @@
 /** Describes sessions for the admin API. */
+
+import { firstOf } from '../../../src/base/sort.ts';
 import {
   type MqttQuery,
   type SessionDetails,
@@ -7,7 +9,6 @@ import {
   sessionOrder,
 } from '../../../src/model/mqtt/reports.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
-import { firstOf } from '../../../src/model/sort.ts';
 import { expiresAt } from './lifecycle.ts';
 import type { Session, SessionStore } from './session.ts';
 

@@ -1,7 +1,7 @@
 /** Lists and deletes retained messages by filter. A user other than an administrator needs the rights of an MQTT client. */
 
 import type { Retained } from '../../../src/core/routing/retained-index.ts';
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { type Fault, ok } from '../../../src/model/faults.ts';
 import { firstIdOf } from '../../../src/model/mirror/state.ts';
 import {
@@ -10,9 +10,9 @@ import {
   type RetainedPage,
   type RetainedReport,
 } from '../../../src/model/mqtt/reports.ts';
-import { textHeader } from '../../../src/model/properties.ts';
 import { HEADER } from '../../../src/protocols/mqtt/records.ts';
 import { decodeUtf8 } from '../../../src/protocols/mqtt/wire.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import { authorizeName, type Holder } from '../rights.ts';
 import { type Environment, type Respond, refusal } from './environment.ts';
 import type { RetainedStore } from './retained.ts';

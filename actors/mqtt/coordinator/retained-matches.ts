@@ -5,8 +5,8 @@
 
 import type { Retained } from '../../../src/core/routing/retained-index.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
-import { VarintReader, varintBytes, writeVarint } from '../../../src/model/varint.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
+import { VarintReader, varintBytes, writeVarint } from '../../../src/records/varint.ts';
 
 /** → {@link RetainedMatches} */
 export interface RetainedQuery {

@@ -4,9 +4,9 @@
  */
 
 import type { RetainedIndex } from '../../../src/core/routing/retained-index.ts';
-import type { Allowance } from '../../../src/model/access.ts';
+import type { Allowance } from '../../../src/model/access/access.ts';
+import { Usage } from '../../../src/model/budgets/usage.ts';
 import type { Fault } from '../../../src/model/faults.ts';
-import { Usage } from '../../../src/model/usage.ts';
 import { TOO_MANY_RETAINED } from '../contract.ts';
 import type { Environment } from './environment.ts';
 

@@ -5,21 +5,21 @@
  * entry has the offset -1 until then.
  */
 
+import { takeNext } from '../../../src/base/take-next.ts';
 import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
 import { type PackedEntries, type Retained, RetainedIndex, unpack } from '../../../src/core/routing/retained-index.ts';
-import { appOfTopic } from '../../../src/model/app.ts';
-import type { TopicSizes } from '../../../src/model/app-storage.ts';
+import { appOfTopic } from '../../../src/model/budgets/app.ts';
+import type { TopicSizes } from '../../../src/model/budgets/app-storage.ts';
+import type { HeapCharge } from '../../../src/model/budgets/heap-charge.ts';
 import { type Fault, ok } from '../../../src/model/faults.ts';
-import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type NewMessage, type StoredMessage } from '../../../src/model/message.ts';
 import { firstIdOf } from '../../../src/model/mirror/state.ts';
-import { headerText, textHeader } from '../../../src/model/properties.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
-import { takeNext } from '../../../src/model/take-next.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
 import { expiryOf, HEADER, qosOf } from '../../../src/protocols/mqtt/records.ts';
+import { headerText, textHeader } from '../../../src/records/properties.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { DEFERRED } from '../../state/proposals.ts';

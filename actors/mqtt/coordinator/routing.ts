@@ -3,10 +3,10 @@
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { Match } from '../../../src/core/routing/matcher.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import { headerText } from '../../../src/model/properties.ts';
 import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER, isPlain, isRetained, qosOf } from '../../../src/protocols/mqtt/records.ts';
+import { headerText } from '../../../src/records/properties.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import type { Skipped } from '../contract.ts';
 import { isKeptOut } from './app-isolation.ts';

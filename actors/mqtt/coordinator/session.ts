@@ -3,16 +3,16 @@
  * in a cluster, where the connection can outlive the coordinator.
  */
 
+import { assert } from '../../../src/base/assert.ts';
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import { idleBytesOf } from '../../../src/core/delivery/queue-state.ts';
 import { Matcher } from '../../../src/core/routing/matcher.ts';
 import type { Subscriber, Subscription } from '../../../src/core/routing/subscription-table.ts';
-import type { Principal } from '../../../src/model/access.ts';
-import { assert } from '../../../src/model/assert.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
+import { accountOf, Usage } from '../../../src/model/budgets/usage.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
-import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
-import { accountOf, Usage } from '../../../src/model/usage.ts';
+import { QUEUE_DEFAULTS } from '../../../src/model/queues/queue.ts';
 import type { ExtensionHost, QueueHandle } from '../../queue-coordinator/extension.ts';
 import { MQTT_EXTENSION } from '../contract.ts';
 import type { Environment } from './environment.ts';

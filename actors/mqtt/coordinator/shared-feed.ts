@@ -3,7 +3,7 @@
 import { NO_IDS } from '../../../src/core/routing/matcher.ts';
 import type { Subscription } from '../../../src/core/routing/subscription-table.ts';
 import { OPTION } from '../../../src/model/mqtt/topics.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import type { Qos } from '../../../src/protocols/mqtt/packets.ts';
 import { mqttOrigin } from '../../plugins/origin.ts';
 import { MOVE_RETRY_MS } from '../../queue-coordinator/contract.ts';

@@ -17,7 +17,7 @@ import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import { isSystemName, OPTION, type ParsedFilter, parseFilter } from '../../../src/model/mqtt/topics.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { isFailure, REASON } from '../../../src/protocols/mqtt/reasons.ts';

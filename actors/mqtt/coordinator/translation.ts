@@ -3,7 +3,7 @@
 import { type IdMap, NO_IDS, unknownRecord } from '../../../src/core/delivery/translation.ts';
 import { type Retained, unpack } from '../../../src/core/routing/retained-index.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
-import type { IndexedQueueRef } from '../../../src/model/queue.ts';
+import type { IndexedQueueRef } from '../../../src/model/queues/queue.ts';
 import { tagPrefix, withPrefix } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import type { Queues } from '../../queue-coordinator/roles.ts';
 import { type Retag, recordsOf, TagTable } from '../../queue-coordinator/translation.ts';

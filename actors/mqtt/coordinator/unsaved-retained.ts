@@ -2,7 +2,7 @@
  * Retained values that were set at QoS 0 with `mqtt.qos0: memory`. They hide the saved value of their name, and only
  * the last one of each name is saved, a second after the first change and at most every five seconds.
  */
-import type { Allowance } from '../../../src/model/access.ts';
+import type { Allowance } from '../../../src/model/access/access.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type MessageContent } from '../../../src/model/message.ts';

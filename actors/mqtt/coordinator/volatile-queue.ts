@@ -1,5 +1,5 @@
 /** QoS 0 messages that are in no log and wait for a slow subscriber. They are charged to queue memory. */
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import type { Environment } from './environment.ts';
 import { detached, type Outgoing } from './packet-sender.ts';
 

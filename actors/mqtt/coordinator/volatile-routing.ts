@@ -1,12 +1,12 @@
 /** Passes messages that are in no log to the connected subscribers: relayed QoS 0 messages, and `$SYS`. */
 
+import { utf8Bytes } from '../../../src/base/text.ts';
 import type { Match } from '../../../src/core/routing/matcher.ts';
 import { jsonOf, type MqttEvent, systemNameOf } from '../../../src/model/mqtt/events.ts';
-import { headerText } from '../../../src/model/properties.ts';
-import { utf8Bytes } from '../../../src/model/text.ts';
 import { STRING_BYTES_MAX } from '../../../src/protocols/mqtt/packets.ts';
 import { HEADER, isRetained } from '../../../src/protocols/mqtt/records.ts';
 import { payloadsOf, type RelayedRun } from '../../../src/protocols/mqtt/relayed.ts';
+import { headerText } from '../../../src/records/properties.ts';
 import type { RelayCommand } from '../contract.ts';
 import type { Environment } from './environment.ts';
 import type { Groups } from './groups.ts';

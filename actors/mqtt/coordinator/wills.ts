@@ -1,10 +1,10 @@
 /** Will messages (section 3.1.2.5). A will is logged before the CONNACK, and published exactly once. */
 
 import { recordedUser } from '../../../src/core/access/indirect.ts';
-import type { Principal } from '../../../src/model/access.ts';
-import { storageRefusal } from '../../../src/model/app-storage.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
+import { storageRefusal } from '../../../src/model/budgets/app-storage.ts';
+import type { HeapCharge } from '../../../src/model/budgets/heap-charge.ts';
 import type { Fault } from '../../../src/model/faults.ts';
-import type { HeapCharge } from '../../../src/model/heap-charge.ts';
 import type { PartitionIndex, TopicId } from '../../../src/model/ids.ts';
 import { keyOf, mappingOf } from '../../../src/model/mqtt/mapping.ts';
 import { partitionOfClient, RETAINED_PARTITION } from '../../../src/model/mqtt/partitions.ts';

@@ -10,14 +10,15 @@
  *
  * Release 0.6.0 ignores the holdings, and so keeps their records without retaining them.
  */
+
+import { assert } from '../../../src/base/assert.ts';
 import { denyIndirect, denyMapping, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Consumer } from '../../../src/core/delivery/consumer.ts';
-import { assert } from '../../../src/model/assert.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
 import { noteRefusal } from '../../delivery/refusals.ts';
 import type { QueueHandle } from '../../queue-coordinator/extension.ts';
 import { MQTT_EXTENSION, WITHHELD_SCOPE } from '../contract.ts';

@@ -1,6 +1,6 @@
 /** What the limit on an app's stored bytes means for one of its partitions. */
-import { APP_DOCUMENTS, appOfTopic, mqttTopicOf } from '../../../src/model/app.ts';
-import { fullAppRefusal } from '../../../src/model/app-storage.ts';
+import { APP_DOCUMENTS, appOfTopic, mqttTopicOf } from '../../../src/model/budgets/app.ts';
+import { fullAppRefusal } from '../../../src/model/budgets/app-storage.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';

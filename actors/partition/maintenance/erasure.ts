@@ -33,6 +33,9 @@ import {
 } from '../../../src/core/log/compaction/sieve.ts';
 import { isSealed, type Segment } from '../../../src/core/log/partition/segment.ts';
 import { ageOf, timestampBoundOf } from '../../../src/core/log/partition/segment-age.ts';
+import type { Offset } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import { adoptionOf } from '../../../src/model/mirror/state.ts';
 import {
   type ErasurePolicy,
   erasurePolicyOf,
@@ -40,11 +43,8 @@ import {
   isRoundDue,
   ROUND_MS_MIN,
   roundMsOf,
-} from '../../../src/model/erasure.ts';
-import type { Offset } from '../../../src/model/ids.ts';
-import { MIB } from '../../../src/model/limits.ts';
-import { adoptionOf } from '../../../src/model/mirror/state.ts';
-import { waitsFor } from '../../../src/model/topic.ts';
+} from '../../../src/model/topics/erasure.ts';
+import { waitsFor } from '../../../src/model/topics/topic.ts';
 import { journalAddress, type StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';

@@ -6,12 +6,12 @@
 import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { expiryWith, uploadedTo } from '../../../src/core/log/partition/retention.ts';
-import { eraseWithinMsOf } from '../../../src/model/erasure.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isReadOnly } from '../../../src/model/mirror/link.ts';
-import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/shortened-retention.ts';
-import { isTiered, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
-import { UNDO_DOCUMENTS, undoEntries } from '../../../src/model/undo.ts';
+import { keptRetention, RETENTION_SETTINGS, shorteningsOf } from '../../../src/model/operations/shortened-retention.ts';
+import { UNDO_DOCUMENTS, undoEntries } from '../../../src/model/operations/undo.ts';
+import { eraseWithinMsOf } from '../../../src/model/topics/erasure.ts';
+import { isTiered, type Topic, type TopicSettings } from '../../../src/model/topics/topic.ts';
 import { waitsNowFor } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';

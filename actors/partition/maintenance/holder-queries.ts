@@ -9,10 +9,10 @@ import {
   type OffsetRange,
 } from '../../../src/core/log/compaction/held-offsets.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
-import type { Holders } from '../../../src/model/erasure.ts';
 import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queues/queue.ts';
+import type { Holders } from '../../../src/model/topics/erasure.ts';
 import { coordinatorAddress } from '../../coordinator/contract.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { coordinatorsOf, needsOf, routeNeeds, routersOf } from '../../delivery/work.ts';

@@ -3,7 +3,7 @@
  * go. The coordinators are asked after the deletion, so a limit holds even while they do not answer.
  */
 import type { Context } from '../../../runtime/actor.ts';
-import { RecentLosses } from '../../../src/model/recent-losses.ts';
+import { RecentLosses } from '../../../src/model/queues/recent-losses.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { runTask, type Task } from '../../messaging/task.ts';
 import type { HolderQueries } from './holder-queries.ts';

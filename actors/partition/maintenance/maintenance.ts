@@ -17,14 +17,14 @@ import {
 } from '../../../src/core/log/partition/retention.ts';
 import { isSealed, type Segment } from '../../../src/core/log/partition/segment.ts';
 import type { Producers } from '../../../src/core/log/producers/producers.ts';
-import { isPinned, isRestoring } from '../../../src/model/backup.ts';
-import { mayBeErased } from '../../../src/model/erasure.ts';
+import type { EmitMetric } from '../../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { Holder } from '../../../src/model/holders.ts';
 import type { Offset, TopicId } from '../../../src/model/ids.ts';
-import type { EmitMetric } from '../../../src/model/metrics.ts';
 import { COPIED_LOGS } from '../../../src/model/mirror/state.ts';
-import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { isPinned, isRestoring } from '../../../src/model/operations/backup.ts';
+import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
+import { mayBeErased } from '../../../src/model/topics/erasure.ts';
+import type { Holder } from '../../../src/model/topics/holders.ts';
 import {
   isCompacted,
   isTiered,
@@ -32,7 +32,7 @@ import {
   segmentMsOf,
   type TopicSettings,
   type WaitsFor,
-} from '../../../src/model/topic.ts';
+} from '../../../src/model/topics/topic.ts';
 import { mayHaveWork, waitsNowFor } from '../../delivery/work.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';

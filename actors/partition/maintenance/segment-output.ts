@@ -4,9 +4,9 @@
  */
 import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import { join } from '../../../src/base/copy.ts';
 import { segmentIndexPath, segmentPath } from '../../../src/core/log/format/paths.ts';
 import { ceilBlock } from '../../../src/core/log/partition/chunk.ts';
-import { join } from '../../../src/model/copy.ts';
 import type { Offset, PartitionId } from '../../../src/model/ids.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 

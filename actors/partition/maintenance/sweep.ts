@@ -7,7 +7,7 @@ import type { DiskError } from '../../../runtime/ports.ts';
 import { parseSegmentName, partitionFolder, SPARE_NAME } from '../../../src/core/log/format/paths.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { isKeyIndexFile } from '../../../src/core/log/search/key-run.ts';
-import { isCompacted } from '../../../src/model/topic.ts';
+import { isCompacted } from '../../../src/model/topics/topic.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 /** @param done receives an error if the directory could not be listed. */

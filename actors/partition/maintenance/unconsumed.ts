@@ -8,10 +8,10 @@ import type { PartitionLog } from '../../../src/core/log/partition/partition-log
 import { boundaryKeeping, expiredBefore, rollToReclaim } from '../../../src/core/log/partition/retention.ts';
 import { ageOf } from '../../../src/core/log/partition/segment-age.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { HOLDERS_MAX, type Holder } from '../../../src/model/holders.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { hasPresetLimit } from '../../../src/model/mqtt/mapping.ts';
-import { waitsFor } from '../../../src/model/topic.ts';
+import { HOLDERS_MAX, type Holder } from '../../../src/model/topics/holders.ts';
+import { waitsFor } from '../../../src/model/topics/topic.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { coordinatorsOf, needsOf } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';

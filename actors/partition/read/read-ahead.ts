@@ -5,9 +5,9 @@
 import type { ArenaRef, Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/core/log/partition/segment.ts';
-import { batchEnd, readNextOffset } from '../../../src/model/batch.ts';
 import type { Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { batchEnd, readNextOffset } from '../../../src/records/batch.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PageCachePolicy } from './page-cache-policy.ts';
 

@@ -24,12 +24,12 @@ import {
   type TimePiece,
 } from '../../../src/core/log/partition/time-in-batch.ts';
 import type { Aborted, PartitionTransactions, Unresolved } from '../../../src/core/log/producers/transactions.ts';
-import { readBatchBytes, readMaxTimestamp } from '../../../src/model/batch.ts';
-import type { Codecs } from '../../../src/model/batch-policy.ts';
-import { endOfEpoch, epochAt, epochRefusal } from '../../../src/model/epoch-history.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import type { Holder } from '../../../src/model/holders.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
+import { endOfEpoch, epochAt, epochRefusal } from '../../../src/model/topics/epoch-history.ts';
+import type { Holder } from '../../../src/model/topics/holders.ts';
+import { readBatchBytes, readMaxTimestamp } from '../../../src/records/batch.ts';
+import type { Codecs } from '../../../src/records/batch-policy.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import { creditAfter, NOTICE_BYTES } from '../../messaging/credit.ts';

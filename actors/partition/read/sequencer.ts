@@ -3,7 +3,7 @@ import type { Context } from '../../../runtime/actor.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { TopicSequence } from '../../../src/model/message.ts';
-import { isOrdered } from '../../../src/model/ordered-topics.ts';
+import { isOrdered } from '../../../src/model/topics/ordered-topics.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 
 export class Sequencer {

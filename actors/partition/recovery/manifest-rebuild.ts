@@ -6,6 +6,7 @@
 
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError } from '../../../runtime/ports.ts';
+import type { Crc32c } from '../../../src/base/crc.ts';
 import { ENTRY_BYTES } from '../../../src/core/log/format/entry.ts';
 import type { Manifest, SegmentRecord } from '../../../src/core/log/format/manifest.ts';
 import {
@@ -16,9 +17,8 @@ import {
   segmentIndexPath,
 } from '../../../src/core/log/format/paths.ts';
 import { SegmentIndex } from '../../../src/core/log/format/segment-index.ts';
-import type { Crc32c } from '../../../src/model/crc.ts';
-import { NO_EPOCHS, withBatch } from '../../../src/model/epoch-history.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
+import { NO_EPOCHS, withBatch } from '../../../src/model/topics/epoch-history.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 
 /**

@@ -33,9 +33,9 @@ import {
   type TailBatch,
 } from '../../../src/core/log/partition/replay.ts';
 import type { Segment } from '../../../src/core/log/partition/segment.ts';
-import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/model/batch.ts';
-import { lastEpoch } from '../../../src/model/epoch-history.ts';
 import type { Offset } from '../../../src/model/ids.ts';
+import { lastEpoch } from '../../../src/model/topics/epoch-history.ts';
+import { BATCH_HEADER_BYTES, readBaseOffset, readBatchBytes, readNextOffset } from '../../../src/records/batch.ts';
 import { type JournalResponse, journalAddress } from '../../journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from '../../messaging/continuation.ts';
 import { rewrite } from '../../rewrite.ts';

@@ -11,7 +11,7 @@ import {
   type RemoteKind,
   type RemoteResults,
   remoteFault,
-} from '../../../src/model/remote.ts';
+} from '../../../src/model/topics/remote.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';

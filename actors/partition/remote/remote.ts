@@ -6,12 +6,12 @@
 import type { Address, Context } from '../../../runtime/actor.ts';
 import type { RemoteBounds } from '../../../src/core/log/partition/partition-log.ts';
 import { bytesFrom } from '../../../src/core/log/partition/reading.ts';
-import { isTransactional } from '../../../src/model/control.ts';
+import type { EmitMetric } from '../../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
-import type { EmitMetric } from '../../../src/model/metrics.ts';
-import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention, remoteFault } from '../../../src/model/remote.ts';
-import { isTiered, mayExpire, type TopicSettings, usesRemoteStore } from '../../../src/model/topic.ts';
+import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention, remoteFault } from '../../../src/model/topics/remote.ts';
+import { isTiered, mayExpire, type TopicSettings, usesRemoteStore } from '../../../src/model/topics/topic.ts';
+import { isTransactional } from '../../../src/records/control.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';

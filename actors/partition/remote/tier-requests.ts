@@ -1,11 +1,11 @@
 /** Serves the requests that concern a partition's tier: reads below the local log, timestamp lookups and record deletion. */
 
 import type { Address, Context } from '../../../runtime/actor.ts';
+import { copyBytes } from '../../../src/base/copy.ts';
 import { newestTime } from '../../../src/core/log/partition/reading.ts';
-import { copyBytes } from '../../../src/model/copy.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import type { RemoteResults } from '../../../src/model/remote.ts';
+import type { RemoteResults } from '../../../src/model/topics/remote.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../contract.ts';
 import type { Parts } from '../parts.ts';

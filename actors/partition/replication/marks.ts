@@ -1,6 +1,7 @@
 /** Reads and writes the `marks` file, which reveals a replica whose files went back in time (R9). */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import type { Crc32c } from '../../../src/base/crc.ts';
 import {
   decodeMark,
   encodeMark,
@@ -10,7 +11,6 @@ import {
   markPosition,
   NO_MARK,
 } from '../../../src/core/log/format/marks.ts';
-import type { Crc32c } from '../../../src/model/crc.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 

@@ -1,19 +1,19 @@
 /** Runs the replication state machine of an open partition: feeds it metadata, messages and time, and routes requests. */
 import type { Address, Context } from '../../../runtime/actor.ts';
+import { assert } from '../../../src/base/assert.ts';
 import type { LogOrigin } from '../../../src/core/log/format/checkpoint.ts';
 import { type Mark, NO_MARK } from '../../../src/core/log/format/marks.ts';
 import { Producers } from '../../../src/core/log/producers/producers.ts';
 import type { Leader } from '../../../src/core/replication/leader.ts';
 import { TICK_MS } from '../../../src/core/replication/progress.ts';
 import { Replica } from '../../../src/core/replication/replica.ts';
-import { assert } from '../../../src/model/assert.ts';
-import { epochRefusal, NO_EPOCHS } from '../../../src/model/epoch-history.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { type ClusterInfo, nodesOf, type PartitionPlacement } from '../../../src/model/metadata/cluster.ts';
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import { epochRefusal, NO_EPOCHS } from '../../../src/model/topics/epoch-history.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';

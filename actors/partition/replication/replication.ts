@@ -1,12 +1,12 @@
 /** Adds replication to a partition actor: loads the replica's state, and holds its messages until the log is open. */
 import type { Actor, Address, Context, Down, Message } from '../../../runtime/actor.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { CHECKPOINT_NUMBER_MAX } from '../../../src/core/log/format/checkpoint.ts';
 import { isAheadOf, NO_MARK } from '../../../src/core/log/format/marks.ts';
 import { checkpointPath } from '../../../src/core/log/format/paths.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { TailBatch } from '../../../src/core/log/partition/replay.ts';
 import { Producers } from '../../../src/core/log/producers/producers.ts';
-import { assert } from '../../../src/model/assert.ts';
 import { CATALOG_PARTITION, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { StorageInit } from '../../journal/contract.ts';
 import type { Continuation } from '../../messaging/continuation.ts';

@@ -10,8 +10,8 @@ import {
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import { damageAt } from '../../../src/core/log/partition/reading.ts';
 import type { ReplicaStore } from '../../../src/core/replication/protocol.ts';
-import { lastEpoch } from '../../../src/model/epoch-history.ts';
 import type { Offset } from '../../../src/model/ids.ts';
+import { lastEpoch } from '../../../src/model/topics/epoch-history.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 export class SetAside {

@@ -20,12 +20,12 @@ import {
   type Reset,
 } from '../../../src/core/replication/protocol.ts';
 import { batchesOfRange } from '../../../src/core/replication/range.ts';
-import { readBaseOffset } from '../../../src/model/batch.ts';
-import { epochMarkerBatch, isControl } from '../../../src/model/control.ts';
-import { epochsBefore } from '../../../src/model/epoch-history.ts';
 import type { Result } from '../../../src/model/faults.ts';
 import type { Epoch, NodeId, Offset } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { epochsBefore } from '../../../src/model/topics/epoch-history.ts';
+import { readBaseOffset } from '../../../src/records/batch.ts';
+import { epochMarkerBatch, isControl } from '../../../src/records/control.ts';
 import { journalAddress } from '../../journal/contract.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { Parts } from '../parts.ts';

@@ -3,15 +3,15 @@
  * log during a promotion. For the state of a running plugin or connector, it is that component.
  */
 
-import { isRestoring } from '../../../src/model/backup.ts';
+import { stateRefusal } from '../../../src/model/components/ownership.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { isCopy, isReadOnly, writeRefusal } from '../../../src/model/mirror/link.ts';
 import { adoptionOf, adoptionTokenOf } from '../../../src/model/mirror/state.ts';
-import { stateRefusal } from '../../../src/model/ownership.ts';
-import { topicProtection } from '../../../src/model/protection.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { isRestoring } from '../../../src/model/operations/backup.ts';
+import { topicProtection } from '../../../src/model/operations/protection.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { PartitionIdentity, PartitionRequest } from '../contract.ts';
 
 export class OwnerGuard {

@@ -4,10 +4,10 @@
  */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../../../runtime/ports.ts';
+import type { Crc32c } from '../../../src/base/crc.ts';
 import { producersPath } from '../../../src/core/log/format/paths.ts';
 import { firstSlots, nextSlot, type SlotPlace, type SlotWrite } from '../../../src/core/log/format/slots.ts';
 import type { ProducersSnapshot } from '../../../src/core/log/producers/producers.ts';
-import type { Crc32c } from '../../../src/model/crc.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 

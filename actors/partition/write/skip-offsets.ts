@@ -1,8 +1,8 @@
 /** Takes up the offsets of records that a log has lost, so that none is used twice. */
 import type { Address, Context } from '../../../runtime/actor.ts';
-import { stampMaxTimestamp } from '../../../src/model/batch.ts';
-import { writeInt32 } from '../../../src/model/bytes.ts';
-import { epochMarkerBatch } from '../../../src/model/control.ts';
+import { writeInt32 } from '../../../src/base/bytes.ts';
+import { stampMaxTimestamp } from '../../../src/records/batch.ts';
+import { epochMarkerBatch } from '../../../src/records/control.ts';
 import type { Parts } from '../parts.ts';
 
 /** The most offsets that one batch skips. */

@@ -9,7 +9,7 @@ import { sparePath } from '../../../src/core/log/format/paths.ts';
 import type { PartitionLog } from '../../../src/core/log/partition/partition-log.ts';
 import type { Segment } from '../../../src/core/log/partition/segment.ts';
 import { CATALOG_PARTITION, type Offset } from '../../../src/model/ids.ts';
-import { isCompacted } from '../../../src/model/topic.ts';
+import { isCompacted } from '../../../src/model/topics/topic.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';
 
 /** An unused spare file is deleted after this long. */

@@ -1,6 +1,7 @@
 /** Performs a partition's disk writes: segments, indexes, the manifest and producer snapshots. */
 import type { Context } from '../../../runtime/actor.ts';
 import type { DiskError, DiskFile, OpenOptions } from '../../../runtime/ports.ts';
+import { assert } from '../../../src/base/assert.ts';
 import {
   manifestPath,
   PARTITIONS_FOLDER,
@@ -15,7 +16,6 @@ import type { PartitionLog } from '../../../src/core/log/partition/partition-log
 import { awaitsSeal } from '../../../src/core/log/partition/retention.ts';
 import { isSealed, type Segment } from '../../../src/core/log/partition/segment.ts';
 import type { Producers } from '../../../src/core/log/producers/producers.ts';
-import { assert } from '../../../src/model/assert.ts';
 import { CATALOG_PARTITION, FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { type Continuation, IGNORE_RESULT, resume } from '../../messaging/continuation.ts';

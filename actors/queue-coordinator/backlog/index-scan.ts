@@ -2,13 +2,14 @@
  * Finds entries anywhere in a queue. It reads pages without loading them into their index. A page never changes, so what
  * was found under one holds for as long as the index has that page.
  */
+
+import { partitionPoint } from '../../../src/base/collections.ts';
 import { Block, unpackEntries } from '../../../src/core/delivery/index/block.ts';
 import type { Extent, IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { partitionPoint } from '../../../src/model/collections.ts';
-import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Reads } from '../roles.ts';

@@ -2,8 +2,8 @@
 import type { QueueEnvironment } from '../../../src/core/delivery/queue.ts';
 import type { QueueState } from '../../../src/core/delivery/queue-state.ts';
 import type { RecordCache } from '../../../src/core/delivery/record-cache.ts';
-import type { HeapBudget } from '../../../src/model/heap-account.ts';
-import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import type { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
+import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
 import type { BrokerClient } from '../../delivery/broker-client.ts';
 import type { RecordReader } from '../../delivery/record-reader.ts';
 import type { StateCodec } from '../../state/record.ts';

@@ -5,9 +5,9 @@
 import { Page, type PageRecord, type StoredPiece } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { BATCH_HEADER_BYTES, batchesIn } from '../../../src/model/batch.ts';
-import { RELOCATION_LOG } from '../../../src/model/queue.ts';
-import { Records } from '../../../src/model/record.ts';
+import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
+import { BATCH_HEADER_BYTES, batchesIn } from '../../../src/records/batch.ts';
+import { Records } from '../../../src/records/record.ts';
 import { type PartitionReply, RETRY_MS } from '../../delivery/broker-client.ts';
 import type { Waiter } from '../../delivery/record-reader.ts';
 import { type Task, wait } from '../../messaging/task.ts';

@@ -19,6 +19,7 @@
  *   and delete queues.
  */
 
+import { assert } from '../../../src/base/assert.ts';
 import { deferredKindOf } from '../../../src/core/delivery/deferred.ts';
 import { Block } from '../../../src/core/delivery/index/block.ts';
 import { type LogRange, overlapOf } from '../../../src/core/delivery/index/entry.ts';
@@ -26,10 +27,9 @@ import { Page, type PageRecord, type Piece, spillableRuns } from '../../../src/c
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { subjectOf } from '../../../src/core/delivery/shelves.ts';
-import { assert } from '../../../src/model/assert.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { QUEUE_PARTITIONS, RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { QUEUE_PARTITIONS, RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { FirstDeadline } from '../../messaging/first-deadline.ts';
 import { type BacklogOwner, hasReplicas } from './owner.ts';

@@ -2,6 +2,8 @@
 import type { MovedMessage } from '../../../src/core/delivery/move.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { id } from '../../../src/model/ids.ts';
+import { MIB } from '../../../src/model/limits.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
 import {
   JOB,
   JOBS_PER_REQUEST_MAX,
@@ -10,11 +12,9 @@ import {
   RESULT_PARTITIONS,
   resultsTopicOf,
   tokenOf,
-} from '../../../src/model/job.ts';
-import { MIB } from '../../../src/model/limits.ts';
-import type { StoredMessage } from '../../../src/model/message.ts';
-import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
-import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
+} from '../../../src/model/queues/job.ts';
+import { type HeldMessage, NO_OFFSET } from '../../../src/model/queues/queue.ts';
+import { DEAD_LETTER, headerText } from '../../../src/records/properties.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import type { Queues, Reads } from '../roles.ts';
 import { countEnding, plainlyHeld } from './held.ts';

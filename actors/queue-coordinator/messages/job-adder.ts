@@ -3,19 +3,19 @@
  * each round first looks for its tokens. The new jobs go through the mover, and the queue decides about their records.
  */
 
+import { assert } from '../../../src/base/assert.ts';
 import { admit } from '../../../src/core/delivery/admission.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { checkDueTime } from '../../../src/core/delivery/schedule/admission.ts';
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
-import { storageRefusal } from '../../../src/model/app-storage.ts';
-import { assert } from '../../../src/model/assert.ts';
+import { storageRefusal } from '../../../src/model/budgets/app-storage.ts';
+import { BROKER_ORIGIN } from '../../../src/model/components/plugins.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
-import { isForeign, isUnchecked, JOB, JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
-import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
-import { textHeader } from '../../../src/model/properties.ts';
+import { isForeign, isUnchecked, JOB, JOBS_PER_REQUEST_MAX, ownIdOf, tokenOf } from '../../../src/model/queues/job.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import type { QueueReply } from '../../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { type Task, wait } from '../../messaging/task.ts';

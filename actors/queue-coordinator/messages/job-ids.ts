@@ -7,9 +7,9 @@ import { Block, unpackEntries } from '../../../src/core/delivery/index/block.ts'
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { Page } from '../../../src/core/delivery/index/page.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { idHashOf, isForeign } from '../../../src/model/job.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { idHashOf, isForeign } from '../../../src/model/queues/job.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { readBlocks } from '../backlog/index-scan.ts';

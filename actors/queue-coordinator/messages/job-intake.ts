@@ -3,12 +3,13 @@
  * in use. An id that is not in the queue's table needs no lookup. For the others, routing waits.
  */
 
+import { assert } from '../../../src/base/assert.ts';
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { indexIn, type Span } from '../../../src/core/delivery/record-cache.ts';
-import { assert } from '../../../src/model/assert.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
+import type { StoredMessage } from '../../../src/model/message.ts';
 import {
   headerDuration,
   idHashOf,
@@ -21,12 +22,11 @@ import {
   ownIdOf,
   replaces,
   tokenOf,
-} from '../../../src/model/job.ts';
-import type { StoredMessage } from '../../../src/model/message.ts';
-import { retryTopicOf } from '../../../src/model/named-queue.ts';
-import { isOrdered } from '../../../src/model/ordered-topics.ts';
-import { headerBytes, headerNumber } from '../../../src/model/properties.ts';
-import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
+} from '../../../src/model/queues/job.ts';
+import { retryTopicOf } from '../../../src/model/queues/named-queue.ts';
+import { REPEAT_HEADER } from '../../../src/model/queues/repeat.ts';
+import { isOrdered } from '../../../src/model/topics/ordered-topics.ts';
+import { headerBytes, headerNumber } from '../../../src/records/properties.ts';
 import type { QueueReply } from '../../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { RETRY_MS } from '../../delivery/broker-client.ts';

@@ -11,17 +11,17 @@ import type { PartitionBacklog } from '../../../src/core/delivery/backlog.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset, type PartitionId, type PartitionIndex, type Timestamp } from '../../../src/model/ids.ts';
-import { JOBS_PER_REQUEST_MAX, RESULT_PARTITIONS } from '../../../src/model/job.ts';
+import { writeRefusal } from '../../../src/model/mirror/link.ts';
+import { JOBS_PER_REQUEST_MAX, RESULT_PARTITIONS } from '../../../src/model/queues/job.ts';
 import {
   type KeepLimits,
   keepLimitsOf,
   keepSettingIn,
   limitedTopicsOf,
   outcomesIn,
-} from '../../../src/model/kept-jobs.ts';
-import { writeRefusal } from '../../../src/model/mirror/link.ts';
-import { coordinatorOfPartition, type PartitionQueueRef, type QueueReport } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+} from '../../../src/model/queues/kept-jobs.ts';
+import { coordinatorOfPartition, type PartitionQueueRef, type QueueReport } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { KeptQuery } from '../../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { PartitionReply } from '../../delivery/broker-client.ts';

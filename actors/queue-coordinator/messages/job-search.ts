@@ -5,10 +5,10 @@
 import { deferredKindOf } from '../../../src/core/delivery/deferred.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { addressOf, ownIdOf, parseAddress, tokenOf } from '../../../src/model/job.ts';
-import { hashKey } from '../../../src/model/key-hash.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { MessageState } from '../../../src/model/queue.ts';
+import { addressOf, ownIdOf, parseAddress, tokenOf } from '../../../src/model/queues/job.ts';
+import type { MessageState } from '../../../src/model/queues/queue.ts';
+import { hashKey } from '../../../src/records/key-hash.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { type Found, IndexScan, OffsetRanges } from '../backlog/index-scan.ts';
 import type { Reads } from '../roles.ts';

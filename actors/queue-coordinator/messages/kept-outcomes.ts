@@ -5,15 +5,15 @@
  */
 import { denyIndirect, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import type { Principal } from '../../../src/model/access.ts';
-import { type JobOutcome, RESULT_PARTITIONS, resultsTopicOf } from '../../../src/model/job.ts';
-import { outcomesIn } from '../../../src/model/kept-jobs.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
+import { type JobOutcome, RESULT_PARTITIONS, resultsTopicOf } from '../../../src/model/queues/job.ts';
+import { outcomesIn } from '../../../src/model/queues/kept-jobs.ts';
 import {
   coordinatorOfPartition,
   type HeldMessage,
   type MessageState,
   type PartitionQueueRef,
-} from '../../../src/model/queue.ts';
+} from '../../../src/model/queues/queue.ts';
 import type { KeptQuery } from '../../../src/requests/calls/queues.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, type Task } from '../../messaging/task.ts';

@@ -6,13 +6,13 @@
  */
 import { denyIndirect, moveRights, onTopic } from '../../../src/core/access/indirect.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { isForeign, JOBS_PER_REQUEST_MAX, ownIdOf, resultsTopicOf, tokenOf } from '../../../src/model/job.ts';
-import { type HeldMessage, NO_OFFSET } from '../../../src/model/queue.ts';
-import { Records } from '../../../src/model/record.ts';
-import { HELD, type ScheduleHandle } from '../../../src/model/schedule.ts';
+import { isForeign, JOBS_PER_REQUEST_MAX, ownIdOf, resultsTopicOf, tokenOf } from '../../../src/model/queues/job.ts';
+import { type HeldMessage, NO_OFFSET } from '../../../src/model/queues/queue.ts';
+import { HELD, type ScheduleHandle } from '../../../src/model/queues/schedule.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/records/batch.ts';
+import { Records } from '../../../src/records/record.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { homeSchedulerOf, schedulerOf } from '../../scheduler/contract.ts';

@@ -7,8 +7,8 @@ import { returnEntries, returnOffsets } from '../../../src/core/delivery/kept-qu
 import type { Kept, Queue } from '../../../src/core/delivery/queue.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
-import { overriddenSettings } from '../../../src/model/queue-settings.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queues/queue.ts';
+import { overriddenSettings } from '../../../src/model/queues/queue-settings.ts';
 import type { ReturnCommand, Returned } from '../contract.ts';
 import type { Moves, StateWriter } from '../roles.ts';
 import type { Router } from '../router.ts';

@@ -1,10 +1,10 @@
 /** Answers what depends on a topic, a queue or a group. */
-import { componentsOf, consumesTopic } from '../../../src/model/components.ts';
-import type { Dependents } from '../../../src/model/dependents.ts';
+import { componentsOf, consumesTopic } from '../../../src/model/components/components.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
-import { definitionOf } from '../../../src/model/named-queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Dependents } from '../../../src/model/operations/dependents.ts';
+import { definitionOf } from '../../../src/model/queues/named-queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';
 import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';

@@ -1,15 +1,15 @@
 /** Tells what the deletion of topics, or a change of their settings, would do to their records and dependents. */
 
-import { componentsOf } from '../../../src/model/components.ts';
-import { sumOfImpacts } from '../../../src/model/dependents.ts';
+import { componentsOf } from '../../../src/model/components/components.ts';
+import { STORE_SOURCE } from '../../../src/model/components/plugins.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
-import { consumerText } from '../../../src/model/impact-text.ts';
-import type { SettingChange } from '../../../src/model/live-settings.ts';
+import type { SettingChange } from '../../../src/model/metadata/live-settings.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
-import { STORE_SOURCE } from '../../../src/model/plugins.ts';
-import { isCompacted, type Topic } from '../../../src/model/topic.ts';
-import { applyDefaults } from '../../../src/model/topic-defaults.ts';
+import { sumOfImpacts } from '../../../src/model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import { consumerText } from '../../../src/model/operations/impact-text.ts';
+import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
+import { applyDefaults } from '../../../src/model/topics/topic-defaults.ts';
 import type { PreviewReply, PreviewRequest } from '../../../src/requests/calls/dependents.ts';
 import type { Reply, RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';

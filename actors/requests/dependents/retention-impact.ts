@@ -1,6 +1,7 @@
 /** Counts what a change of topic settings deletes, and for whom. */
 
-import { appendTo } from '../../../src/model/collections.ts';
+import { appendTo } from '../../../src/base/collections.ts';
+import { isReadOnly } from '../../../src/model/mirror/link.ts';
 import {
   type Backlogs,
   type Dependent,
@@ -9,13 +10,12 @@ import {
   NAMED_MAX,
   NO_ANSWER,
   type OffsetSpan,
-} from '../../../src/model/dependents.ts';
-import { deadLettersIn } from '../../../src/model/holders.ts';
-import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
-import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
-import { isReadOnly } from '../../../src/model/mirror/link.ts';
-import { isCompacted, type Topic, type TopicSettings, waitsFor } from '../../../src/model/topic.ts';
-import { topicLosses } from '../../../src/model/topic-losses.ts';
+} from '../../../src/model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
+import { deadLettersIn } from '../../../src/model/topics/holders.ts';
+import { isCompacted, type Topic, type TopicSettings, waitsFor } from '../../../src/model/topics/topic.ts';
+import { topicLosses } from '../../../src/model/topics/topic-losses.ts';
 import type { Task } from '../../messaging/task.ts';
 import { lengthOf, type Measured, type Survey } from './survey.ts';
 

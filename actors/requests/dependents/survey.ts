@@ -3,9 +3,14 @@
  * does not answer in time becomes a note, so a survey always ends with a result.
  */
 
-import { CLUSTER, type ResourceType } from '../../../src/model/access.ts';
+import { CLUSTER, type ResourceType } from '../../../src/model/access/access.ts';
 import { mapsExchange, qualifiedName, vhostOf } from '../../../src/model/amqp/mapping.ts';
-import { componentsOf, consumesTopic } from '../../../src/model/components.ts';
+import { componentsOf, consumesTopic } from '../../../src/model/components/components.ts';
+import { ok, type Result } from '../../../src/model/faults.ts';
+import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
+import type { Documents } from '../../../src/model/metadata/documents.ts';
+import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
+import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import {
   type BacklogQuery,
   type Backlogs,
@@ -16,14 +21,9 @@ import {
   NO_ANSWER,
   type OffsetSpan,
   unstartedBacklogs,
-} from '../../../src/model/dependents.ts';
-import { ok, type Result } from '../../../src/model/faults.ts';
-import { deadLetterOwners, holderText, mqttMapping, unnamedHolderText } from '../../../src/model/holders.ts';
-import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
-import type { Documents } from '../../../src/model/metadata/documents.ts';
-import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
-import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+} from '../../../src/model/operations/dependents.ts';
+import { deadLetterOwners, holderText, mqttMapping, unnamedHolderText } from '../../../src/model/topics/holders.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { actorsInUse, queueLogsInUse } from '../../delivery/in-use.ts';
 import { routersOf } from '../../delivery/work.ts';

@@ -1,5 +1,5 @@
 /** Repeats a `receive` until it has the minimum of bytes that a share consumer has asked for (`fetch.min.bytes`). */
-import { isRedelivery } from '../../../src/model/queue.ts';
+import { isRedelivery } from '../../../src/model/queues/queue.ts';
 import type { ReceivedPart } from '../../../src/requests/calls/named-queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { RequestContext } from '../request-context.ts';

@@ -3,11 +3,11 @@
  * resets all begin with `listQueues`, so that call first declares the missing parts.
  */
 
-import { groupBy } from '../../../src/model/collections.ts';
+import { groupBy } from '../../../src/base/collections.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
-import { declaredSettings, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../../src/model/named-queue.ts';
-import { coordinatorOfPartition } from '../../../src/model/queue.ts';
+import { declaredSettings, definitionOf, isPopQueue, QUEUE_DOCUMENTS } from '../../../src/model/queues/named-queue.ts';
+import { coordinatorOfPartition } from '../../../src/model/queues/queue.ts';
 import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { runTask, type Task, wait } from '../../messaging/task.ts';

@@ -1,11 +1,16 @@
 /** Refuses to add a topic to a queue if the queue could not keep its guarantees there. */
 
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import { minuteText } from '../../../src/model/impact-text.ts';
-import { resultsTopicOf } from '../../../src/model/job.ts';
-import { missingJobSettings } from '../../../src/model/job-topic.ts';
-import { deadLetterTopicOf, definitionOf, type QueueDefinition, retryTopicOf } from '../../../src/model/named-queue.ts';
-import { isCompacted, type Topic } from '../../../src/model/topic.ts';
+import { minuteText } from '../../../src/model/operations/impact-text.ts';
+import { resultsTopicOf } from '../../../src/model/queues/job.ts';
+import { missingJobSettings } from '../../../src/model/queues/job-topic.ts';
+import {
+  deadLetterTopicOf,
+  definitionOf,
+  type QueueDefinition,
+  retryTopicOf,
+} from '../../../src/model/queues/named-queue.ts';
+import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasMovedKeys, hasRecords, measureLogs, refuseIf } from '../key-placement.ts';

@@ -1,16 +1,17 @@
 /** Creates, changes, lists and deletes named queues. */
 
+import { unreachable } from '../../../src/base/assert.ts';
 import { delegate, needsSources } from '../../../src/core/access/queue-definitions.ts';
 import { redefine } from '../../../src/core/delivery/definition.ts';
-import { findApp, takenByApp } from '../../../src/model/app.ts';
-import { unreachable } from '../../../src/model/assert.ts';
+import { unmarkFilter } from '../../../src/filter/filter.ts';
+import { findApp, takenByApp } from '../../../src/model/budgets/app.ts';
+import { stateRefusal } from '../../../src/model/components/ownership.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { unmarkFilter } from '../../../src/model/filter/filter.ts';
-import { hasOwnName } from '../../../src/model/holders.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
-import { JOB_DELAY_MS_MAX } from '../../../src/model/job.ts';
-import { limitedTopicsOf } from '../../../src/model/kept-jobs.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
+import { protectedQueue } from '../../../src/model/operations/protection.ts';
+import { JOB_DELAY_MS_MAX } from '../../../src/model/queues/job.ts';
+import { limitedTopicsOf } from '../../../src/model/queues/kept-jobs.ts';
 import {
   declaredSettings,
   definitionOf,
@@ -18,11 +19,10 @@ import {
   QUEUE_DOCUMENTS,
   type QueueDefinition,
   WHOLE_BACKLOG,
-} from '../../../src/model/named-queue.ts';
-import { stateRefusal } from '../../../src/model/ownership.ts';
-import { protectedQueue } from '../../../src/model/protection.ts';
-import type { QueueRef } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+} from '../../../src/model/queues/named-queue.ts';
+import type { QueueRef } from '../../../src/model/queues/queue.ts';
+import { hasOwnName } from '../../../src/model/topics/holders.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { NamedQueueRequest } from '../../../src/requests/calls/named-queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task } from '../../messaging/task.ts';

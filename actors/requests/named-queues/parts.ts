@@ -1,10 +1,10 @@
 /** Sends requests to the parts of a named queue, and updates metadata documents. */
 
-import type { Principal } from '../../../src/model/access.ts';
+import type { Principal } from '../../../src/model/access/access.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import type { QueueReport } from '../../../src/model/queue.ts';
-import type { DocumentNamespace } from '../../../src/model/state-kinds.ts';
+import type { DocumentNamespace } from '../../../src/model/metadata/state-kinds.ts';
+import type { QueueReport } from '../../../src/model/queues/queue.ts';
 import type { QueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';

@@ -13,8 +13,8 @@ import {
   QUEUE_DOCUMENTS,
   retryTopicOf,
   SHARE_DEFAULTS,
-} from '../../../src/model/named-queue.ts';
-import type { PartitionQueueRef, QueueRef } from '../../../src/model/queue.ts';
+} from '../../../src/model/queues/named-queue.ts';
+import type { PartitionQueueRef, QueueRef } from '../../../src/model/queues/queue.ts';
 import type { ReceivedPart } from '../../../src/requests/calls/named-queues.ts';
 import type { QueueDeclaration } from '../../../src/requests/calls/queues.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';

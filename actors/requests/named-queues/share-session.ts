@@ -1,9 +1,9 @@
 /** Routes a step of a share session to the actor that keeps it. */
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { definitionOf } from '../../../src/model/named-queue.ts';
-import { QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
-import type { SessionOutcome, SessionStep } from '../../../src/model/share-group.ts';
+import type { SessionOutcome, SessionStep } from '../../../src/model/groups/share-group.ts';
+import { definitionOf } from '../../../src/model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS } from '../../../src/model/queues/queue.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';

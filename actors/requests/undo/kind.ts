@@ -3,8 +3,8 @@
 import type { UndoStep } from '../../../src/core/catalog/undo.ts';
 import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import type { Impact } from '../../../src/model/impact.ts';
-import { type UndoEntry, undoEntries } from '../../../src/model/undo.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
+import { type UndoEntry, undoEntries } from '../../../src/model/operations/undo.ts';
 import type { Task } from '../../messaging/task.ts';
 import { catalogStep, type RequestContext } from '../request-context.ts';
 

@@ -3,14 +3,14 @@
  * itself, which is stored before the change and deleted again if the change is refused.
  */
 
-import type { Action } from '../../../src/model/access.ts';
-import { groupBy } from '../../../src/model/collections.ts';
+import { groupBy } from '../../../src/base/collections.ts';
+import type { Action } from '../../../src/model/access/access.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
-import { groupLimitsOf } from '../../../src/model/group-limits.ts';
+import { groupLimitsOf } from '../../../src/model/groups/group-limits.ts';
 import type { Offset } from '../../../src/model/ids.ts';
-import type { Impact } from '../../../src/model/impact.ts';
-import { countText } from '../../../src/model/impact-text.ts';
 import { KIB } from '../../../src/model/limits.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
+import { countText } from '../../../src/model/operations/impact-text.ts';
 import {
   type KeptOffset,
   mayProceedUnkept,
@@ -18,7 +18,7 @@ import {
   type OffsetsUndo,
   undoEntries,
   undoEntry,
-} from '../../../src/model/undo.ts';
+} from '../../../src/model/operations/undo.ts';
 import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../../coordinator/contract.ts';

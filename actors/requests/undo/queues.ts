@@ -1,19 +1,19 @@
 /** Undoes the deletion, purge, clean or reset of a queue. The queue coordinators keep the messages; see their undo/ folder. */
-import { type Action, CLUSTER } from '../../../src/model/access.ts';
+import { type Action, CLUSTER } from '../../../src/model/access/access.ts';
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../../src/model/ids.ts';
-import type { Impact } from '../../../src/model/impact.ts';
-import { messagesText } from '../../../src/model/impact-text.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
+import { messagesText } from '../../../src/model/operations/impact-text.ts';
+import { protectedQueue } from '../../../src/model/operations/protection.ts';
+import { mayProceedUnkept, type QueueUndo, undoEntries } from '../../../src/model/operations/undo.ts';
 import {
   declaredSettings,
   definitionOf,
   QUEUE_DOCUMENTS,
   type QueueDefinition,
-} from '../../../src/model/named-queue.ts';
-import { protectedQueue } from '../../../src/model/protection.ts';
-import { coordinatorOfScope, QUEUE_DEFAULTS } from '../../../src/model/queue.ts';
-import { mayProceedUnkept, type QueueUndo, undoEntries } from '../../../src/model/undo.ts';
+} from '../../../src/model/queues/named-queue.ts';
+import { coordinatorOfScope, QUEUE_DEFAULTS } from '../../../src/model/queues/queue.ts';
 import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';

@@ -1,13 +1,14 @@
 /** Takes a shortened retention back, and finds the consumers that have skipped records meanwhile. */
-import { CLUSTER } from '../../../src/model/access.ts';
-import { type Dependent, droppedFor, type OffsetSpan } from '../../../src/model/dependents.ts';
+
+import { shellWord } from '../../../src/base/printable.ts';
+import { CLUSTER } from '../../../src/model/access/access.ts';
 import { ok } from '../../../src/model/faults.ts';
-import type { Effect } from '../../../src/model/impact.ts';
-import { consumerText, messagesText } from '../../../src/model/impact-text.ts';
-import { definitionOf } from '../../../src/model/named-queue.ts';
-import { shellWord } from '../../../src/model/printable.ts';
-import type { Topic } from '../../../src/model/topic.ts';
-import type { RetentionUndo } from '../../../src/model/undo.ts';
+import { type Dependent, droppedFor, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
+import type { Effect } from '../../../src/model/operations/impact.ts';
+import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
+import type { RetentionUndo } from '../../../src/model/operations/undo.ts';
+import { definitionOf } from '../../../src/model/queues/named-queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { allTopics } from '../dependents/dependents.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';

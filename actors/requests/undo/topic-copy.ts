@@ -1,16 +1,22 @@
 /** Appends the records of the topic that has taken a kept topic's name to the kept one. It can be repeated, also at once. */
 
 import type { Unnumbered } from '../../../runtime/ask.ts';
+import { groupBy } from '../../../src/base/collections.ts';
 import { needsSequencer } from '../../../src/core/delivery/order.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
-import { absorbedPartition, copiedTo, copierFields, copierOf, PARTITIONERS } from '../../../src/model/absorption.ts';
-import { BatchBuilder, recordBytesMax } from '../../../src/model/batch-builder.ts';
-import { groupBy } from '../../../src/model/collections.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import type { Partitioner, Topic } from '../../../src/model/topic.ts';
+import {
+  absorbedPartition,
+  copiedTo,
+  copierFields,
+  copierOf,
+  PARTITIONERS,
+} from '../../../src/model/operations/absorption.ts';
+import type { Partitioner, Topic } from '../../../src/model/topics/topic.ts';
+import { BatchBuilder, recordBytesMax } from '../../../src/records/batch-builder.ts';
 import type { ProducerReport } from '../../../src/requests/calls/transactions.ts';
 import { ask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';

@@ -1,22 +1,22 @@
 /** Keeps a deleted topic for undo, and brings it back. src/core/catalog/topic-undo.ts has the catalog's side. */
 
+import { groupBy } from '../../../src/base/collections.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { permits } from '../../../src/core/access/rules.ts';
 import { isKeepable, type Keeping } from '../../../src/core/catalog/kept-topics.ts';
 import type { TopicUndoStep } from '../../../src/core/catalog/topic-undo.ts';
-import { CLUSTER, type Principal } from '../../../src/model/access.ts';
-import { appOfTopic } from '../../../src/model/app.ts';
-import { groupBy } from '../../../src/model/collections.ts';
-import { handlesMessages, NO_ANSWER } from '../../../src/model/dependents.ts';
+import { CLUSTER, type Principal } from '../../../src/model/access/access.ts';
+import { appOfTopic } from '../../../src/model/budgets/app.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
-import { type Impact, NO_IMPACT } from '../../../src/model/impact.ts';
-import { messagesText } from '../../../src/model/impact-text.ts';
 import { nodesOf } from '../../../src/model/metadata/cluster.ts';
-import { coordinatorOfPartition } from '../../../src/model/queue.ts';
-import { shorteningsOf } from '../../../src/model/shortened-retention.ts';
-import type { Topic } from '../../../src/model/topic.ts';
-import { newUndoId, type TopicUndo } from '../../../src/model/undo.ts';
+import { handlesMessages, NO_ANSWER } from '../../../src/model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import { messagesText } from '../../../src/model/operations/impact-text.ts';
+import { shorteningsOf } from '../../../src/model/operations/shortened-retention.ts';
+import { newUndoId, type TopicUndo } from '../../../src/model/operations/undo.ts';
+import { coordinatorOfPartition } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { QueueReply } from '../../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';

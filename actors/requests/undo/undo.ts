@@ -1,8 +1,8 @@
 /** Lists, applies and forgets the entries of what can be undone. */
 
+import { quoteShort } from '../../../src/base/text.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { quoteShort } from '../../../src/model/text.ts';
-import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '../../../src/model/undo.ts';
+import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '../../../src/model/operations/undo.ts';
 import type { Undoable } from '../../../src/requests/calls/undo.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task } from '../../messaging/task.ts';

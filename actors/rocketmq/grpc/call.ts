@@ -1,5 +1,5 @@
 /** What the handler of a gRPC method gets. */
-import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
+import type { GrpcMethod } from '../../../src/model/rocketmq/options.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { CODE, type GrpcResponse, type GrpcStatus } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import type { Caller } from '../caller.ts';

@@ -1,6 +1,6 @@
 /** The gRPC side of a push connection. The transport has already turned HTTP/2 into call frames. */
 import type { Address, Message } from '../../../runtime/actor.ts';
-import { readUint32 } from '../../../src/model/bytes.ts';
+import { readUint32 } from '../../../src/base/bytes.ts';
 import {
   CALL_EVENT,
   CALL_HEADER_BYTES,
@@ -9,7 +9,7 @@ import {
   encodeCallFrame,
 } from '../../../src/model/call-frames.ts';
 import { CLIENT_ID_CHARS_MAX, IDLE_MS_MAX } from '../../../src/model/limits.ts';
-import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
+import type { GrpcMethod } from '../../../src/model/rocketmq/options.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { decode, type Type } from '../../../src/protocols/rocketmq/grpc/protobuf.ts';
 import {

@@ -1,6 +1,6 @@
 /** The methods of RocketMQ's gRPC service. */
-import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { GrpcMethod } from '../../../src/model/rocketmq/options.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { errorOf, invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import {
   fromGrpc,

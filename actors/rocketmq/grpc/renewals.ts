@@ -1,6 +1,6 @@
 /** Keeps extending the leases of a connected push consumer, which expects the broker to do that. */
-import type { Delivery } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Receipt } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';

@@ -1,6 +1,6 @@
 /** The remoting side of a push connection: splits frames, logs clients in, and dispatches requests by code. */
 import type { Address, Message } from '../../../runtime/actor.ts';
-import { readUint32 } from '../../../src/model/bytes.ts';
+import { readUint32 } from '../../../src/base/bytes.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import {
   type Command,

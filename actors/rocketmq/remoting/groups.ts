@@ -1,7 +1,7 @@
 /** Administration of subscription groups. A group needs no configuration to be used. */
 
-import { LEASE_MS_MAX } from '../../../src/model/queue-settings.ts';
-import { quoteShort } from '../../../src/model/text.ts';
+import { quoteShort } from '../../../src/base/text.ts';
+import { LEASE_MS_MAX } from '../../../src/model/queues/queue-settings.ts';
 import { invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { Fields, INT32_MAX, jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';

@@ -1,6 +1,7 @@
 /** The broker's configuration, runtime figures and rates, as rocketmq-dashboard and rocketmq-exporter ask for them. */
+
+import { quoteShort } from '../../../src/base/text.ts';
 import { GIB } from '../../../src/model/limits.ts';
-import { quoteShort } from '../../../src/model/text.ts';
 import { invalid } from '../../../src/protocols/rocketmq/errors.ts';
 import { jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
 import { type Outgoing, VERSION } from '../../../src/protocols/rocketmq/frame.ts';

@@ -1,5 +1,5 @@
 /** The addresses at which a connection's client can reach the nodes of the cluster. */
-import { formatHostPort } from '../../../src/model/host-port.ts';
+import { formatHostPort } from '../../../src/base/host-port.ts';
 import type { NodeId } from '../../../src/model/ids.ts';
 import type { Session } from '../session.ts';
 

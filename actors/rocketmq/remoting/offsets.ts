@@ -1,7 +1,7 @@
 /** The requests for the offsets of queues and groups. */
 
 import { id, type Offset, type TopicId } from '../../../src/model/ids.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { jsonBody, offsetTableBody } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';

@@ -1,11 +1,9 @@
 /** The state of one remoting connection, as its request handlers see it. */
 
-import { formatHostPort, parseHostPort } from '../../../src/model/host-port.ts';
+import { formatHostPort, parseHostPort } from '../../../src/base/host-port.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { PublishedMessage } from '../../../src/model/message.ts';
-import { isPayload } from '../../../src/model/payload.ts';
-import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { spentTimerOf } from '../../../src/protocols/rocketmq/forwarding.ts';
 import { type Command, encodeFrame, FLAG, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { encodeMessage } from '../../../src/protocols/rocketmq/messages.ts';
@@ -18,6 +16,8 @@ import {
   wireName,
 } from '../../../src/protocols/rocketmq/names.ts';
 import { DELIVERED_FROM, fromTopic } from '../../../src/protocols/rocketmq/records.ts';
+import { isPayload } from '../../../src/records/payload.ts';
+import { DEAD_LETTER, headerText } from '../../../src/records/properties.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { Caller } from '../caller.ts';
 import { ClientAnswers } from '../client-answers.ts';

@@ -4,13 +4,13 @@
  */
 import { id } from '../../../src/model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../../../src/model/message.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { errorOf, type RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { type Envelope, FLAG } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupOfRetryTopic, storedSpelling, TEMPLATE_TOPIC } from '../../../src/protocols/rocketmq/names.ts';
 import { type PlainSend, readPlainSend, SendResults } from '../../../src/protocols/rocketmq/plain-send.ts';
 import { bornHostHeader } from '../../../src/protocols/rocketmq/records.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import { Caller, rightsOf } from '../caller.ts';
 import { PERM, topicConfig } from '../configs.ts';
 import type { Publish, Session } from '../session.ts';

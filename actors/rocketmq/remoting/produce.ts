@@ -1,12 +1,11 @@
 /** The requests that write messages: sends, replies, retries and recalls. */
 
 import { onGroupTopic } from '../../../src/core/access/indirect.ts';
-import { CLUSTER, type Right } from '../../../src/model/access.ts';
+import { CLUSTER, type Right } from '../../../src/model/access/access.ts';
+import { UNVERIFIED_SOURCE } from '../../../src/model/components/plugins.ts';
 import { id } from '../../../src/model/ids.ts';
 import type { NewMessage } from '../../../src/model/message.ts';
-import { UNVERIFIED_SOURCE } from '../../../src/model/plugins.ts';
-import { DEAD_LETTER, textHeader } from '../../../src/model/properties.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { RocketmqError, succeeded, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
 import { dropSpentInstructions } from '../../../src/protocols/rocketmq/forwarding.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
@@ -32,6 +31,7 @@ import {
   type RocketMessage,
   toRecord,
 } from '../../../src/protocols/rocketmq/records.ts';
+import { DEAD_LETTER, textHeader } from '../../../src/records/properties.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Caller, DEFAULT_QUEUES, rightsOf } from '../caller.ts';
 import { FIRST_RETRY_LEVEL, groupConfig, retryDelaysOf } from '../configs.ts';

@@ -1,11 +1,11 @@
 /** Pulls, which push, lite pull and orderly consumers all use. */
 
 import { KIB, WAIT_MS_MAX } from '../../../src/model/limits.ts';
-import { totalLength } from '../../../src/model/payload.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName } from '../../../src/protocols/rocketmq/names.ts';
+import { totalLength } from '../../../src/records/payload.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { Task } from '../../messaging/task.ts';
 import { queueOf } from '../caller.ts';

@@ -1,7 +1,7 @@
 /** Requests that the broker passes on to one consumer, on whichever node and in whichever protocol that is connected. */
 
 import type { Address } from '../../../runtime/actor.ts';
-import { quoteShort } from '../../../src/model/text.ts';
+import { quoteShort } from '../../../src/base/text.ts';
 import { errorOf, invalid, RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { encodeFrame, type Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import {

@@ -1,7 +1,8 @@
 /** The name server's requests, and topic administration. */
+
+import { quoteShort } from '../../../src/base/text.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../src/model/limits.ts';
-import { quoteShort } from '../../../src/model/text.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { applyAttributes, parseAttributes, settingsOf } from '../../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
 import { jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';

@@ -1,7 +1,7 @@
 /** Generates docs/reference/metrics.md from the definitions of the metrics and counters. */
 import { nodeCounters } from '../../../actors/counters.ts';
 import { type CounterDefinition, kernelCounters } from '../../../runtime/kernel/counters.ts';
-import { METRICS, type MetricDefinition } from '../../../src/model/metrics.ts';
+import { METRICS, type MetricDefinition } from '../../../src/model/activity/metrics.ts';
 import { code, fillTemplate, table } from './markdown.ts';
 
 type Metric = readonly [name: string, MetricDefinition];

@@ -1,5 +1,5 @@
 /** The page of node settings: the most important ones, and the rest by subject. */
-import { TOPIC_SETTINGS } from '../../../src/model/topic.ts';
+import { TOPIC_SETTINGS } from '../../../src/model/topics/topic.ts';
 import { type SettingDescription, settingDescriptions } from '../../../src/settings/settings.ts';
 import { code, fillTemplate, shortValues, table, withValues } from './markdown.ts';
 

@@ -1,5 +1,5 @@
 /** Generates docs/reference/state.md from the kinds of state. */
-import { STATE_KINDS } from '../../../src/model/state-kinds.ts';
+import { STATE_KINDS } from '../../../src/model/metadata/state-kinds.ts';
 import { code, fillTemplate, table } from './markdown.ts';
 
 export function statePage(): string {

@@ -1,11 +1,12 @@
 /** The page of topic and queue settings. */
-import { showBackoff } from '../../../src/model/backoff.ts';
-import { deadLetterTopicOf, NATIVE_BACKOFF } from '../../../src/model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queue.ts';
-import { allowedQueueValues } from '../../../src/model/queue-settings.ts';
-import { QUEUE_SETTING_ABOUT } from '../../../src/model/setting-descriptions.ts';
-import { TOPIC_DEFAULTS, TOPIC_SETTINGS, type TopicSettings } from '../../../src/model/topic.ts';
-import { KAFKA_NAMES } from '../../../src/model/topic-setting-text.ts';
+
+import { QUEUE_SETTING_ABOUT } from '../../../src/model/manual/setting-descriptions.ts';
+import { showBackoff } from '../../../src/model/queues/backoff.ts';
+import { deadLetterTopicOf, NATIVE_BACKOFF } from '../../../src/model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../../src/model/queues/queue.ts';
+import { allowedQueueValues } from '../../../src/model/queues/queue-settings.ts';
+import { TOPIC_DEFAULTS, TOPIC_SETTINGS, type TopicSettings } from '../../../src/model/topics/topic.ts';
+import { KAFKA_NAMES } from '../../../src/model/topics/topic-setting-text.ts';
 import { showQuantity, unitsHelp, unitsOf } from '../../../src/model/units.ts';
 import { code, fillTemplate, shortValues, table, withValues } from './markdown.ts';
 

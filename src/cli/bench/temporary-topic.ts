@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { Client } from '../../client/client.ts';
 import { CallboardError, toError } from '../../client/errors.ts';
 import { MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { CommandContext } from '../command.ts';
 import { EXIT } from '../exit.ts';
 import type { TopicChange } from '../topic-options.ts';

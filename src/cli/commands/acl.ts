@@ -3,8 +3,15 @@
 import { type Command, Option } from 'commander';
 import type { DelegationSelection } from '../../client/access.ts';
 import { removeRules } from '../../client/operations/access.ts';
-import { ACTIONS, type AclRule, patternOf, RESOURCE_TYPES, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
-import { DELEGATION_TYPES } from '../../model/delegations.ts';
+import {
+  ACTIONS,
+  type AclRule,
+  patternOf,
+  RESOURCE_TYPES,
+  TOPIC_MODES,
+  type TopicMode,
+} from '../../model/access/access.ts';
+import { DELEGATION_TYPES } from '../../model/access/delegations.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { delegationTable } from '../delegations.ts';

@@ -1,5 +1,6 @@
 /** `callboard actor`: lists, shows, asks and changes the keyed actors of a plugin. */
 import type { Command } from 'commander';
+import { tryParseJson } from '../../base/json.ts';
 import type { ActorUpdate } from '../../client/actors/actors.ts';
 import { changeOf } from '../../client/actors/actors.ts';
 import {
@@ -11,11 +12,10 @@ import {
   NO_WAY_BACK,
   setActor,
 } from '../../client/operations/actors.ts';
-import { REPLY_REPEATED } from '../../model/actor-requests.ts';
-import { countText } from '../../model/impact-text.ts';
-import { tryParseJson } from '../../model/json.ts';
-import type { ActorSnapshot } from '../../model/keyed-actors.ts';
+import { REPLY_REPEATED } from '../../model/components/actor-requests.ts';
+import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import { listText, restoreText, snapshotText } from '../actor-text.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print, printResult, subcommand } from '../command.ts';

@@ -11,11 +11,11 @@ import {
   countsBytes,
   GRANTS,
   showLimit,
-} from '../../model/app.ts';
-import { impactUnknown } from '../../model/dependents.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { impactLines } from '../../model/impact-text.ts';
-import { QUOTAS_MAX } from '../../model/quota.ts';
+} from '../../model/budgets/app.ts';
+import { QUOTAS_MAX } from '../../model/budgets/quota.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, printResult } from '../command.ts';

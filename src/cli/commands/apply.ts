@@ -2,9 +2,9 @@
 
 import type { Command } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
-import type { Impact } from '../../model/impact.ts';
-import { impactLines, undoLines } from '../../model/impact-text.ts';
-import { printable } from '../../model/printable.ts';
+import { printable } from '../../base/printable.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { impactLines, undoLines } from '../../model/operations/impact-text.ts';
 import type { Undoable } from '../../requests/calls/undo.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';

@@ -1,9 +1,9 @@
 /** `callboard archive`: finds, downloads and restores archived messages. */
 
 import type { Command } from 'commander';
-import { sumOfImpacts } from '../../model/dependents.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { printable } from '../../model/printable.ts';
+import { printable } from '../../base/printable.ts';
+import { sumOfImpacts } from '../../model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
 import { CommandError, EXIT } from '../exit.ts';

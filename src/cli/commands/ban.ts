@@ -2,7 +2,7 @@
 
 import { type Command, Option } from 'commander';
 import { liftBan } from '../../client/operations/access.ts';
-import type { Ban } from '../../model/access.ts';
+import type { Ban } from '../../model/access/access.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { watchStoppedObjects } from '../delegations.ts';

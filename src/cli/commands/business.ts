@@ -1,12 +1,12 @@
 /** `callboard business`: moves a business id between clusters. `--server` names the directory cluster. */
 
 import type { Command } from 'commander';
+import { printable } from '../../base/printable.ts';
 import { BusinessId } from '../../client/business/business-id.ts';
 import { keyOf } from '../../client/business/directory.ts';
 import { abortable } from '../../client/wait.ts';
-import type { Impact } from '../../model/impact.ts';
-import { impactLines } from '../../model/impact-text.ts';
-import { printable } from '../../model/printable.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { credentialsOf } from '../credentials.ts';

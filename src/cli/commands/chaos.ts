@@ -3,14 +3,14 @@
 import { access, constants, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Command } from 'commander';
+import { shellWord } from '../../base/printable.ts';
 import {
   CHAOS_SCENARIOS,
   type ChaosOptions,
   type ChaosScenario,
   LINK_SCENARIOS,
   PROGRAM_SCENARIOS,
-} from '../../model/chaos.ts';
-import { shellWord } from '../../model/printable.ts';
+} from '../../model/operations/chaos.ts';
 import { chaosHtml } from '../chaos-html.ts';
 import { chaosText } from '../chaos-report.ts';
 import { type CommandContext, collect, command, globalsOf, print } from '../command.ts';

@@ -7,7 +7,7 @@ import type { Client } from '../../client/client.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import { isSetAsideName, SET_ASIDE_FOLDER } from '../../core/log/format/set-aside.ts';
 import { MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { type RequestLimits, TIMEOUT_MS_DEFAULT, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import type { FolderMetadata } from '../dependencies.ts';

@@ -1,10 +1,10 @@
 /** `callboard completion`: prints a script for a shell, which then calls this command for the candidates of each word. */
 import { Argument, type Command, Option } from 'commander';
+import { printable } from '../../base/printable.ts';
 import { type Client, connect } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { livenessOf } from '../../model/live-settings.ts';
-import { printable } from '../../model/printable.ts';
-import { TOPIC_SETTING_NAMES } from '../../model/topic.ts';
+import { livenessOf } from '../../model/metadata/live-settings.ts';
+import { TOPIC_SETTING_NAMES } from '../../model/topics/topic.ts';
 import { type CommandContext, command, globalsOf } from '../command.ts';
 import { credentialsOf } from '../credentials.ts';
 import { CommandError } from '../exit.ts';

@@ -1,12 +1,12 @@
 /** `callboard config`: prints the settings of a running node or those that `start` would use, and changes the live ones. */
 
 import type { Command } from 'commander';
+import { didYouMean } from '../../base/nearest.ts';
+import { printable } from '../../base/printable.ts';
 import { alterSettings } from '../../client/operations/settings.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { impactLines } from '../../model/impact-text.ts';
-import { type SettingChange, type SettingValue, topicDefaultOf } from '../../model/live-settings.ts';
-import { didYouMean } from '../../model/nearest.ts';
-import { printable } from '../../model/printable.ts';
+import { type SettingChange, type SettingValue, topicDefaultOf } from '../../model/metadata/live-settings.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, print, printResult } from '../command.ts';
 import { impactFor, indented } from '../dependents.ts';

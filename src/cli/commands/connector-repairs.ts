@@ -1,9 +1,9 @@
 /** `callboard connector replay` and `set-aside`. */
 
 import type { Command } from 'commander';
+import { printable } from '../../base/printable.ts';
 import { replayConnector } from '../../client/operations/connectors.ts';
-import { namesOfConnector, type SetAsideResult } from '../../model/connectors.ts';
-import { printable } from '../../model/printable.ts';
+import { namesOfConnector, type SetAsideResult } from '../../model/components/connectors.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';

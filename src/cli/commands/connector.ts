@@ -1,10 +1,15 @@
 /** `callboard connector`: lists, describes, pauses, resumes, reloads and tests the connectors of all nodes. */
 
 import type { Command } from 'commander';
-import { type ConnectorSample, type ConnectorStatus, SAMPLES_MAX, type SampleResult } from '../../model/connectors.ts';
+import { printable, printableLines } from '../../base/printable.ts';
+import {
+  type ConnectorSample,
+  type ConnectorStatus,
+  SAMPLES_MAX,
+  type SampleResult,
+} from '../../model/components/connectors.ts';
+import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } from '../../model/components/outbox.ts';
 import { MIB } from '../../model/limits.ts';
-import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, outboxDefinition, outboxTablesOf } from '../../model/outbox.ts';
-import { printable, printableLines } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, collect, command, printResult } from '../command.ts';

@@ -1,11 +1,11 @@
 /** `callboard dlq`: lists, shows, redrives and deletes the dead letters of a queue or consumer group. */
 
 import { Command } from 'commander';
+import { printable } from '../../base/printable.ts';
 import type { Admin, DeadLetter, DeadLetterSelection, MatchCount } from '../../client/index.ts';
 import type { Run } from '../../client/operations/operation.ts';
 import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
-import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/named-queue.ts';
-import { printable } from '../../model/printable.ts';
+import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/queues/named-queue.ts';
 import type { RequestLimits } from '../client.ts';
 import { type CommandContext, subcommand } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';

@@ -1,9 +1,9 @@
 /** `callboard group`: lists, describes, resets and deletes consumer groups. The node computes the lag. */
 
 import { Command } from 'commander';
+import { printable } from '../../base/printable.ts';
 import type { GroupDescription, GroupPartition, ResetPartition } from '../../client/admin.ts';
 import { deleteGroup, resetGroup } from '../../client/operations/groups.ts';
-import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, collect, command } from '../command.ts';

@@ -2,10 +2,10 @@
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
+import { connectableHost, formatHostPort } from '../../base/host-port.ts';
+import { hideUrlSecrets } from '../../base/printable.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { HttpClient } from '../../client/http/http-client.ts';
-import { connectableHost, formatHostPort } from '../../model/host-port.ts';
-import { hideUrlSecrets } from '../../model/printable.ts';
 import { adminClient, baseUrl } from '../admin-api.ts';
 import { withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';

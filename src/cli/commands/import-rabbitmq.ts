@@ -1,10 +1,10 @@
 /** `callboard import rabbitmq`: takes over a definitions file. */
 
 import type { Command } from 'commander';
-import { nestsTooDeep } from '../../model/json.ts';
-import { parseJsonFile } from '../../model/json-file.ts';
+import { nestsTooDeep } from '../../base/json.ts';
+import { parseJsonFile } from '../../base/json-file.ts';
+import { decodeText } from '../../base/text-file.ts';
 import { MIB } from '../../model/limits.ts';
-import { decodeText } from '../../model/text-file.ts';
 import type { DefinitionsPlan, Note } from '../../services/rabbitmq/import-plan.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';

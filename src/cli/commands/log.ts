@@ -3,10 +3,10 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
+import { printable } from '../../base/printable.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { decompress } from '../../compression/compression.ts';
 import type { Finding } from '../../core/log/inspect/inspect.ts';
-import { printable } from '../../model/printable.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import type { Dependencies } from '../dependencies.ts';
 import { EXIT, usage } from '../exit.ts';

@@ -1,17 +1,17 @@
 /** `callboard mirror`: creates, watches, verifies, promotes and reverses mirrors. */
 
 import { type Command, Option } from 'commander';
+import { printable } from '../../base/printable.ts';
+import { decodePem } from '../../base/text-file.ts';
 import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
 import { deleteMirror } from '../../client/operations/mirrors.ts';
 import { tryImpact } from '../../client/operations/operation.ts';
-import { NO_IMPACT } from '../../model/impact.ts';
-import { impactLines } from '../../model/impact-text.ts';
 import type { MirrorPreview } from '../../model/mirror/reports.ts';
 import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../model/mirror/spec.ts';
-import { printable } from '../../model/printable.ts';
-import { decodePem } from '../../model/text-file.ts';
+import { NO_IMPACT } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult, subcommand } from '../command.ts';

@@ -1,6 +1,7 @@
 /** `callboard mqtt`: searches and deletes MQTT sessions and retained messages. */
 
 import { type Command, Option } from 'commander';
+import { printable } from '../../base/printable.ts';
 import { deleteRetained, deleteSession } from '../../client/operations/mqtt.ts';
 import {
   MQTT_PAGE_MAX,
@@ -9,7 +10,6 @@ import {
   type SessionReport,
   type SessionSelection,
 } from '../../model/mqtt/reports.ts';
-import { printable } from '../../model/printable.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';

@@ -1,11 +1,11 @@
 /** `callboard plugin`: lists, adds, removes, reloads, disables and enables the plugins of all nodes. */
 
 import type { Command } from 'commander';
+import { jsonErrorLine } from '../../base/json-file.ts';
+import { printable } from '../../base/printable.ts';
 import { removePlugin } from '../../client/operations/cluster.ts';
-import { jsonErrorLine } from '../../model/json-file.ts';
+import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/components/plugins.ts';
 import { MIB } from '../../model/limits.ts';
-import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/plugins.ts';
-import { printable } from '../../model/printable.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { usage } from '../exit.ts';

@@ -3,7 +3,7 @@
 import { Command } from 'commander';
 import type { ScheduledMessage } from '../../client/index.ts';
 import { cancelScheduled } from '../../client/operations/schedules.ts';
-import { HELD } from '../../model/schedule.ts';
+import { HELD } from '../../model/queues/schedule.ts';
 import { type CommandContext, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';

@@ -1,9 +1,9 @@
 /** `callboard start`: starts a node, prints its addresses and durability guarantee, and shuts it down on a signal. */
 import { type Command, Option } from 'commander';
-import { connectableHost, formatHostPort } from '../../model/host-port.ts';
+import { connectableHost, formatHostPort } from '../../base/host-port.ts';
 import { formatListener, openListeners } from '../../model/listeners.ts';
-import { MANUAL_INDEX, webPathOf } from '../../model/manual.ts';
-import { fileUrlOf } from '../../model/manual-file.ts';
+import { MANUAL_INDEX, webPathOf } from '../../model/manual/manual.ts';
+import { fileUrlOf } from '../../model/manual/manual-file.ts';
 import { type CommandContext, command, print } from '../command.ts';
 import type { Dependencies, RunningNode, StartFlags } from '../dependencies.ts';
 import { CommandError, exitCodeOf } from '../exit.ts';

@@ -1,7 +1,7 @@
 /** `callboard status`: prints the node's identity, uptime, shard states, topic counts and disk usage. */
 
 import type { Command } from 'commander';
-import { expiresSoon } from '../../model/certificates.ts';
+import { expiresSoon } from '../../model/access/certificates.ts';
 import { SLOW_WRITE_MS } from '../../model/limits.ts';
 import { formatListener } from '../../model/listeners.ts';
 import { describeOutage } from '../../model/metadata/health.ts';

@@ -1,7 +1,7 @@
 /** `callboard sub`: prints messages from one or more topics, from a given position or as a member of a consumer group. */
 import { type Command, Option } from 'commander';
 import { toError } from '../../client/errors.ts';
-import { compileFilter, tagFilter } from '../../model/filter/filter.ts';
+import { compileFilter, tagFilter } from '../../filter/filter.ts';
 import { withClient } from '../client.ts';
 import { type CommandContext, collect, command, globalsOf } from '../command.ts';
 import { EXIT, usage } from '../exit.ts';

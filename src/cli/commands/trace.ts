@@ -1,8 +1,8 @@
 /** `callboard trace`: shows where a message is stored, and what each group, queue and MQTT session has done with it. */
 import type { Command } from 'commander';
-import { printable } from '../../model/printable.ts';
-import type { Recipient, Whereabouts } from '../../model/trace.ts';
-import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/trace-text.ts';
+import { printable } from '../../base/printable.ts';
+import type { Recipient, Whereabouts } from '../../model/queues/trace.ts';
+import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/queues/trace-text.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';

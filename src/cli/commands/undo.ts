@@ -1,8 +1,8 @@
 /** `callboard undo`: lists, takes back and forgets deletions, purges, resets and shortened retentions. */
 
 import { Command } from 'commander';
-import { minuteText } from '../../model/impact-text.ts';
-import { printable } from '../../model/printable.ts';
+import { printable } from '../../base/printable.ts';
+import { minuteText } from '../../model/operations/impact-text.ts';
 import { showBytes, showTime } from '../../model/units.ts';
 import type { Undoable } from '../../requests/calls/undo.ts';
 import { withTimedClient, withTimeout } from '../client.ts';

@@ -3,9 +3,9 @@
 import { randomBytes } from 'node:crypto';
 import { addAbortSignal } from 'node:stream';
 import type { Command } from 'commander';
+import { decodeText } from '../../base/text-file.ts';
 import type { UserOptions } from '../../client/index.ts';
 import { deleteUser } from '../../client/operations/access.ts';
-import { decodeText } from '../../model/text-file.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';

@@ -1,8 +1,8 @@
 /** Turns Mosquitto's password and ACL files into accounts and rules. Where the two brokers differ, it grants less. */
-import { type AclRule, ANONYMOUS, type WildcardClients } from '../../model/access.ts';
+import { type AclRule, ANONYMOUS, type WildcardClients } from '../../model/access/access.ts';
+import { parseForeignHash } from '../../model/access/password-hash.ts';
 import { includes, intersection } from '../../model/mqtt/overlap.ts';
 import { isFilter } from '../../model/mqtt/topics.ts';
-import { parseForeignHash } from '../../model/password-hash.ts';
 import { usage } from '../exit.ts';
 import { BYTE_ORDER_MARK, type Directive, directiveOf, type Line, trimBlanks } from './mosquitto-files.ts';
 import type { ImportedUser, Report } from './plan.ts';

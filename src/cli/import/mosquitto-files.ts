@@ -1,8 +1,8 @@
 /** Parses Mosquitto's configuration, password and ACL files into lines that remember where they came from. */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
+import { decodeText, lineAt } from '../../base/text-file.ts';
 import { MIB } from '../../model/limits.ts';
-import { decodeText, lineAt } from '../../model/text-file.ts';
 import { usage } from '../exit.ts';
 
 export interface Line {

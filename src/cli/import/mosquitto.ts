@@ -1,5 +1,5 @@
 /** Plans the import of a Mosquitto configuration, with its password and ACL files. */
-import { ANONYMOUS } from '../../model/access.ts';
+import { ANONYMOUS } from '../../model/access/access.ts';
 import { usage } from '../exit.ts';
 import { ruleFor, rulesOf, usersOf } from './mosquitto-access.ts';
 import { readConfiguration, refuseRetainCheck, SECURITY } from './mosquitto-configuration.ts';

@@ -1,5 +1,5 @@
 /** What an import from another broker would create, and what it cannot take. */
-import type { AclRule } from '../../model/access.ts';
+import type { AclRule } from '../../model/access/access.ts';
 
 export interface Note {
   /** The place in the source, such as `mosquitto.conf:12`. */

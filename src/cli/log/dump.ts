@@ -2,6 +2,8 @@
  * `callboard log dump`: emits a row for each segment, index entry, batch, record and journal write group in a data
  * folder. Corrupt items are flagged in their rows; verify.ts checks the folder as a whole.
  */
+
+import type { Crc32c } from '../../base/crc.ts';
 import { decodeChecked } from '../../core/log/format/checksummed-json.ts';
 import {
   DIRECT_FLAG,
@@ -14,11 +16,10 @@ import {
 } from '../../core/log/format/entry.ts';
 import * as paths from '../../core/log/format/paths.ts';
 import { type GroupView, inspectGroup, regionsOf } from '../../core/log/inspect/inspect-journal.ts';
-import * as batches from '../../model/batch.ts';
-import type { Crc32c } from '../../model/crc.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { type Decompress, openRecords } from '../../model/record.ts';
+import * as batches from '../../records/batch.ts';
+import { type Decompress, openRecords } from '../../records/record.ts';
 import { usage } from '../exit.ts';
 import { type ShownContent, showContent } from '../record.ts';
 import { FolderReader, type LogFile, type LogFolder } from './files.ts';

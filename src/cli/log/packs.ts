@@ -1,4 +1,6 @@
 /** Reads the packs of a stopped node's data folder, for `log verify`, `log dump` and salvage. */
+
+import type { Crc32c } from '../../base/crc.ts';
 import { decodeCheckpoint } from '../../core/log/format/checkpoint.ts';
 import { ENTRY_BYTES } from '../../core/log/format/entry.ts';
 import { directoryBytes, type Extent, extentBytes, PackDirectory, readExtent } from '../../core/log/format/pack.ts';
@@ -6,7 +8,6 @@ import { checkpointPath, JOURNAL_FOLDER, PACK_COPIES_FOLDER, parsePackName } fro
 import { firstNonZero } from '../../core/log/inspect/inspect.ts';
 import type { Journaled } from '../../core/log/inspect/inspect-journal.ts';
 import type { TailBatch } from '../../core/log/partition/replay.ts';
-import type { Crc32c } from '../../model/crc.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import type { FolderReader } from './files.ts';
 import type { Verification } from './verification.ts';

@@ -2,10 +2,16 @@
 import { crc32c } from '../../client/checksum.ts';
 import { decompress } from '../../compression/compression.ts';
 import { decodeSetAsideHeader, type SetAsideHeader } from '../../core/log/format/set-aside.ts';
-import { BATCH_HEADER_BYTES, hasValidCrc, readBatchBytes, readProducerId, readRecordCount } from '../../model/batch.ts';
-import { isControl, isTransactional, readMarker } from '../../model/control.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import { openRecords, type Records } from '../../model/record.ts';
+import {
+  BATCH_HEADER_BYTES,
+  hasValidCrc,
+  readBatchBytes,
+  readProducerId,
+  readRecordCount,
+} from '../../records/batch.ts';
+import { isControl, isTransactional, readMarker } from '../../records/control.ts';
+import { openRecords, type Records } from '../../records/record.ts';
 import { CommandError, EXIT } from '../exit.ts';
 import type { LogFile } from './files.ts';
 

@@ -1,4 +1,6 @@
 /** Reads the logs in a stopped node's data folder as its recovery would: segments, then packs, checkpoint and journal. */
+
+import { appendTo } from '../../base/collections.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { decodeCheckpoint } from '../../core/log/format/checkpoint.ts';
 import { type Entry, mismatch, readEntry } from '../../core/log/format/entry.ts';
@@ -6,7 +8,6 @@ import { decodeManifest } from '../../core/log/format/manifest.ts';
 import * as paths from '../../core/log/format/paths.ts';
 import { SegmentIndex } from '../../core/log/format/segment-index.ts';
 import { regionsOf } from '../../core/log/inspect/inspect-journal.ts';
-import { appendTo } from '../../model/collections.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { FolderReader, type LogFolder } from './files.ts';
 import { packsIn } from './packs.ts';

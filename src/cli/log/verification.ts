@@ -1,6 +1,7 @@
 /** The context shared by the journal and partition checks of `log verify`. */
+
+import type { Crc32c } from '../../base/crc.ts';
 import type { Finding } from '../../core/log/inspect/inspect.ts';
-import type { Crc32c } from '../../model/crc.ts';
 import type { FolderReader, FoundFile } from './files.ts';
 
 export interface Verification {

@@ -11,11 +11,11 @@
  */
 
 import { crc32 } from '@node-rs/crc32';
+import { readChecked } from '../../base/checked-text.ts';
+import { appendTo } from '../../base/collections.ts';
+import type { Crc32c } from '../../base/crc.ts';
 import { PARTITIONS_FOLDER, parseOrphanName, parsePartitionName } from '../../core/log/format/paths.ts';
 import type { Finding } from '../../core/log/inspect/inspect.ts';
-import { readChecked } from '../../model/checked-text.ts';
-import { appendTo } from '../../model/collections.ts';
-import type { Crc32c } from '../../model/crc.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { FolderReader, type FoundFile, type LogFolder } from './files.ts';
 import { verifyPacks } from './packs.ts';

@@ -1,8 +1,9 @@
 /** The subcommands of `callboard queue` that list, show, cancel, retry and remove messages. */
+
+import { printable } from '../../base/printable.ts';
 import type { Admin, CleanState, ListOrder, MessageState, QueueEntry } from '../../client/index.ts';
 import type { CallOptions } from '../../client/network/call.ts';
 import { cleanQueue, endMessage } from '../../client/operations/queue-messages.ts';
-import { printable } from '../../model/printable.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { OperationWork } from '../operation-action.ts';
 import { counted, table } from '../output.ts';

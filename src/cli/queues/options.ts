@@ -1,8 +1,8 @@
 /** Parses due times and queue settings. */
 import type { Command } from 'commander';
 import type { DueTime, QueueSettings, QueueSettingsChange } from '../../client/index.ts';
-import { QUEUE_SETTING_NAMES, readQueueSetting } from '../../model/queue-setting-text.ts';
-import { mergeQueueSettings } from '../../model/queue-settings.ts';
+import { QUEUE_SETTING_NAMES, readQueueSetting } from '../../model/queues/queue-setting-text.ts';
+import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
 import { parseQuantity, TIME_UNITS } from '../../model/units.ts';
 import { usage } from '../exit.ts';
 import { parsePair } from '../parse.ts';

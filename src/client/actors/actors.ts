@@ -1,12 +1,13 @@
 /** Sends to the keyed actors of a plugin, changes them, and reads their state from its topic. */
 
+import { payloadOf, strictJson } from '../../base/strict-json.ts';
 import {
   type ActorChange,
   type ActorChanged,
   CHANGE_VALID_MS,
   REQUEST_ID,
   REQUEST_ID_CHARS_MAX,
-} from '../../model/actor-requests.ts';
+} from '../../model/components/actor-requests.ts';
 import {
   ACTOR_KEY_HELP,
   type ActorSnapshot,
@@ -17,8 +18,7 @@ import {
   PARTITION_KEY,
   REPLY_KEY_PREFIX,
   snapshotOf,
-} from '../../model/keyed-actors.ts';
-import { payloadOf, strictJson } from '../../model/strict-json.ts';
+} from '../../model/components/keyed-actors.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';

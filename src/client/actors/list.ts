@@ -4,8 +4,7 @@
  * The following pages come from those keys, and read only the records that have been written since.
  */
 
-import { partitionPoint } from '../../model/collections.ts';
-import type { Offset } from '../../model/ids.ts';
+import { partitionPoint } from '../../base/collections.ts';
 import {
   type ActorFailure,
   type ActorRecord,
@@ -16,7 +15,8 @@ import {
   NO_ACTOR,
   PARTITION_KEY,
   type PartitionRecord,
-} from '../../model/keyed-actors.ts';
+} from '../../model/components/keyed-actors.ts';
+import type { Offset } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { StatePartition, StateTopic } from './state-topic.ts';

@@ -1,16 +1,16 @@
 /** Reads the committed records of a plugin's state topic, by key or partition by partition. */
 
-import { FOUND_PER_REQUEST_MAX } from '../../model/filter/query.ts';
-import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
-import { partitionOfKey } from '../../model/key-hash.ts';
+import { FOUND_PER_REQUEST_MAX } from '../../filter/query.ts';
 import {
   actorTopicsOf,
   holdsActor,
   PARTITION_KEY,
   type PartitionGrowth,
   type PartitionRecord,
-} from '../../model/keyed-actors.ts';
+} from '../../model/components/keyed-actors.ts';
+import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
+import { partitionOfKey } from '../../records/key-hash.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import { CallboardError } from '../errors.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';

@@ -3,9 +3,9 @@
  * reading former locations until those are retired, so neither a backlog nor a sender that switches late leaves a gap.
  */
 
-import { droppedFor, impactUnknown, OPTIONAL_PREVIEW_MS, sumOfImpacts } from '../../model/dependents.ts';
-import type { Impact } from '../../model/impact.ts';
-import { checkName } from '../../model/topic.ts';
+import { droppedFor, impactUnknown, OPTIONAL_PREVIEW_MS, sumOfImpacts } from '../../model/operations/dependents.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { checkName } from '../../model/topics/topic.ts';
 import { type Client, connect } from '../client.ts';
 import type { ConnectOptions } from '../connect-options.ts';
 import type { ConsumerOptions } from '../consumer/consumer.ts';

@@ -6,8 +6,8 @@ import {
   ROCKETMQ_DEAD_LETTER_PREFIX,
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
-} from '../../model/named-queue.ts';
-import type { Topic } from '../../model/topic.ts';
+} from '../../model/queues/named-queue.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { PartitionReport } from '../../requests/calls/topics.ts';
 import type { Admin, GroupDescription } from '../admin.ts';
 import type { Client } from '../client.ts';

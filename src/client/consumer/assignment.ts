@@ -3,10 +3,10 @@
  * Revoked ones are released after their in-flight messages are processed and committed. Changes run one at a time, and
  * a newer target replaces a pending one.
  */
-import { appendTo } from '../../model/collections.ts';
-import type { TopicPartitions as GroupPartitions } from '../../model/group.ts';
+import { appendTo } from '../../base/collections.ts';
+import type { TopicPartitions as GroupPartitions } from '../../model/groups/group.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, toError } from '../errors.ts';

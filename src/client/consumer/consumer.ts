@@ -4,7 +4,7 @@
  * Messages are delivered only from owned partitions.
  */
 
-import { retryTopicOf } from '../../model/named-queue.ts';
+import { retryTopicOf } from '../../model/queues/named-queue.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import type { PartitionStream } from '../fetch/partition-stream.ts';

@@ -3,7 +3,7 @@
  * leaves. New assignments are passed on to assignment.ts.
  */
 import type { FaultCode } from '../../model/faults.ts';
-import type { TopicPartitions as GroupPartitions } from '../../model/group.ts';
+import type { TopicPartitions as GroupPartitions } from '../../model/groups/group.ts';
 import { WAIT_MS_MAX } from '../../model/limits.ts';
 import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import { crc32c } from '../checksum.ts';

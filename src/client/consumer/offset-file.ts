@@ -4,7 +4,7 @@
  */
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { isRecord, tryParseJson } from '../../model/json.ts';
+import { isRecord, tryParseJson } from '../../base/json.ts';
 import { invalidOption } from '../errors.ts';
 import { syncFile } from '../sync-file.ts';
 

@@ -5,7 +5,7 @@
 
 import { id, type PartitionIndex } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';

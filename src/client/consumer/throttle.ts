@@ -1,5 +1,5 @@
 /** Applies a consumer's share of its group's rate limits, and holds it back while the group is paused. */
-import type { MemberLimits } from '../../model/group-limits.ts';
+import type { MemberLimits } from '../../model/groups/group-limits.ts';
 import { contentBytes } from '../../model/message.ts';
 import type { Message } from '../message.ts';
 import type { Clock } from '../ports.ts';

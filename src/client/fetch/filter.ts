@@ -1,6 +1,6 @@
 /** The `filter` option of readers, consumers and queues. */
 
-import { compileFilter, headerSetFilter } from '../../model/filter/filter.ts';
+import { compileFilter, headerSetFilter } from '../../filter/filter.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 
 /**

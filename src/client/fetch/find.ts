@@ -1,6 +1,6 @@
 /** Looks up messages by key, message id and time, one partition after the other. */
 
-import { FOUND_PER_REQUEST_MAX, type MessageQuery } from '../../model/filter/query.ts';
+import { FOUND_PER_REQUEST_MAX, type MessageQuery } from '../../filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import { invalidOption } from '../errors.ts';

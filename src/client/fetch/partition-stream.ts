@@ -4,11 +4,11 @@
  */
 
 import { decompress } from '../../compression/compression.ts';
-import { batchesIn, readNextOffset } from '../../model/batch.ts';
-import { committedIn } from '../../model/committed-batches.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { openRecords, type Records } from '../../model/record.ts';
+import { batchesIn, readNextOffset } from '../../records/batch.ts';
+import { committedIn } from '../../records/committed-batches.ts';
+import { openRecords, type Records } from '../../records/record.ts';
 import type { AbortedRecords } from '../../requests/calls/fetch.ts';
 import { CallboardError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';

@@ -3,7 +3,7 @@ import { request as plainRequest } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { BlockList, isIP, type Socket } from 'node:net';
 import { unescape as decodeLeniently } from 'node:querystring';
-import { formatHostPort } from '../../model/host-port.ts';
+import { formatHostPort } from '../../base/host-port.ts';
 import { withAuthorities } from './authorities.ts';
 
 const LOOPBACK = ['localhost', '127.0.0.0/8', '::1', '0.0.0.0', '::'];

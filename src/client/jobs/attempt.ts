@@ -1,9 +1,16 @@
 /** One attempt at a job: what its handler gets, and the report that goes with each settlement. */
 
-import { DEFAULT_JOB_NAME, headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
-import { headerNumber, PROPERTY } from '../../model/properties.ts';
-import { isIntegerIn, LEASE_MS_MAX, retryDelayMs } from '../../model/queue-settings.ts';
+import {
+  DEFAULT_JOB_NAME,
+  headerDuration,
+  isJobId,
+  JOB,
+  JOB_ATTEMPTS_MAX,
+  JOB_ID_CHARS_MAX,
+} from '../../model/queues/job.ts';
+import { isIntegerIn, LEASE_MS_MAX, retryDelayMs } from '../../model/queues/queue-settings.ts';
+import { headerNumber, PROPERTY } from '../../records/properties.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

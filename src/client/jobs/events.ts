@@ -1,9 +1,9 @@
 /** Turns the records that a queue writes about its jobs into events, for a client in any process. */
 import type { Offset } from '../../model/ids.ts';
-import { JOB, parseAddress, RESULT_PARTITIONS, type ReportEvent, resultsTopicOf } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
-import { deadLetterTopicOf } from '../../model/named-queue.ts';
-import { headerText, PROPERTY } from '../../model/properties.ts';
+import { JOB, parseAddress, RESULT_PARTITIONS, type ReportEvent, resultsTopicOf } from '../../model/queues/job.ts';
+import { deadLetterTopicOf } from '../../model/queues/named-queue.ts';
+import { headerText, PROPERTY } from '../../records/properties.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { finishedEntry, jobIdOf, parsedHeader } from '../queue/entries.ts';
 import { type AttemptReport, describeJob } from '../queue/job-lookup.ts';

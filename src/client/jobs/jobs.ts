@@ -1,7 +1,7 @@
 /** A job queue: adds jobs, works on them, and tells what has become of them. */
 
-import { JOB } from '../../model/job.ts';
-import { PROPERTY } from '../../model/properties.ts';
+import { JOB } from '../../model/queues/job.ts';
+import { PROPERTY } from '../../records/properties.ts';
 import { type CallboardError, invalidOption, toError } from '../errors.ts';
 import { graceOf, type WorkerCloseOptions } from '../handlers.ts';
 import { type Interceptor, interceptSend } from '../interceptors.ts';

@@ -1,11 +1,11 @@
 /** Turns a job into a message, and the description of a message into that of a job. */
 
 import { inspect } from 'node:util';
-import { parseBackoff, showBackoff } from '../../model/backoff.ts';
-import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/job.ts';
-import { headerNumber, PROPERTY } from '../../model/properties.ts';
-import type { Backoff } from '../../model/queue.ts';
-import { isIntegerIn, mergeQueueSettings, PRIORITY_MAX } from '../../model/queue-settings.ts';
+import { parseBackoff, showBackoff } from '../../model/queues/backoff.ts';
+import { isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_ID_CHARS_MAX } from '../../model/queues/job.ts';
+import type { Backoff } from '../../model/queues/queue.ts';
+import { isIntegerIn, mergeQueueSettings, PRIORITY_MAX } from '../../model/queues/queue-settings.ts';
+import { headerNumber, PROPERTY } from '../../records/properties.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import type { OutgoingMessage } from '../message.ts';
 import { advice, CALL_NAMES, type OptionRules, rulesOf } from '../option-check.ts';

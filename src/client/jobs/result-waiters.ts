@@ -4,8 +4,8 @@
  */
 
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
-import { JOBS_PER_REQUEST_MAX, tokenOf } from '../../model/job.ts';
-import type { HeldMessage } from '../../model/queue.ts';
+import { JOBS_PER_REQUEST_MAX, tokenOf } from '../../model/queues/job.ts';
+import type { HeldMessage } from '../../model/queues/queue.ts';
 import type { JobPlace } from '../../requests/calls/queue-messages.ts';
 import { aborted, CallboardError, toError } from '../errors.ts';
 import { type Draft, heldEntry } from '../queue/entries.ts';

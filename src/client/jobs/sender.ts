@@ -4,9 +4,9 @@
  */
 
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
-import { JOB, JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { KIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
+import { JOB, JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
 import type { JobPlace } from '../../requests/calls/queue-messages.ts';
 import { aborted, type CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';

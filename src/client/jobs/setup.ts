@@ -1,11 +1,11 @@
 /** Declares a job queue at its first use, and applies the options of `client.jobs()`. */
 
 import { inspect } from 'node:util';
-import { jobQueueNameProblem, resultsTopicOf } from '../../model/job.ts';
-import type { QueueDefinition } from '../../model/named-queue.ts';
-import type { QueueSettings } from '../../model/queue.ts';
-import { isIntegerIn } from '../../model/queue-settings.ts';
-import { checkName, ERASE_WITHIN_MS_MIN } from '../../model/topic.ts';
+import { jobQueueNameProblem, resultsTopicOf } from '../../model/queues/job.ts';
+import type { QueueDefinition } from '../../model/queues/named-queue.ts';
+import type { QueueSettings } from '../../model/queues/queue.ts';
+import { isIntegerIn } from '../../model/queues/queue-settings.ts';
+import { checkName, ERASE_WITHIN_MS_MIN } from '../../model/topics/topic.ts';
 import { showTime } from '../../model/units.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';

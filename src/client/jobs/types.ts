@@ -1,6 +1,6 @@
 /** The public types of jobs. */
 
-import type { Backoff, MessageState } from '../../model/queue.ts';
+import type { Backoff, MessageState } from '../../model/queues/queue.ts';
 import type { CallboardError } from '../errors.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import type { Duration } from '../options.ts';

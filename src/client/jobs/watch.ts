@@ -1,6 +1,6 @@
 /** Has a queue tell when jobs end. One poll covers them all, and each job is named once unless the queue forgets the watcher. */
-import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
-import type { HeldMessage } from '../../model/queue.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
+import type { HeldMessage } from '../../model/queues/queue.ts';
 import type { JobPlace } from '../../requests/calls/queue-messages.ts';
 import { type CallboardError, toError } from '../errors.ts';
 import { pauseMs } from '../network/backoff.ts';

@@ -1,8 +1,8 @@
 /** Runs the handlers of jobs in a queue worker, aborts the jobs that are cancelled, and tells what becomes of each attempt. */
 
-import { appendTo } from '../../model/collections.ts';
-import { headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/job.ts';
-import { headerNumber } from '../../model/properties.ts';
+import { appendTo } from '../../base/collections.ts';
+import { headerDuration, isJobId, JOB, JOB_ATTEMPTS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/queues/job.ts';
+import { headerNumber } from '../../records/properties.ts';
 import { type CallboardError, invalidOption } from '../errors.ts';
 import { abortMessage, abortReasonOf } from '../handlers.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

@@ -1,6 +1,6 @@
 /** Parses and validates server addresses. */
-import { formatHostPort } from '../../model/host-port.ts';
-import { hideUrlSecrets } from '../../model/printable.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import { hideUrlSecrets } from '../../base/printable.ts';
 import { type CallboardError, invalidOption } from '../errors.ts';
 import type { ServerAddress } from '../ports.ts';
 

@@ -3,8 +3,8 @@
  * Limits in-flight requests and closes itself if one makes no progress. Reconnects and retries happen in higher layers.
  */
 
+import { printable } from '../../base/printable.ts';
 import { REQUESTS_IN_FLIGHT_MAX, STOPPING_MS_MAX } from '../../model/limits.ts';
-import { printable } from '../../model/printable.ts';
 import type { Reply, ReplyOf, Request, RequestOf } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';

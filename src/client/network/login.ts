@@ -1,7 +1,7 @@
 /** The client's side of a login: chooses the SASL mechanism and runs its exchange. */
 import { pbkdf2, randomUUID } from 'node:crypto';
 import { promisify } from 'node:util';
-import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
+import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access/access.ts';
 import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES, scramHmac, scramKeys, xor } from './scram-keys.ts';

@@ -3,7 +3,7 @@
  * reconnects until their deadline; other calls are never sent twice.
  */
 
-import { formatHostPort } from '../../model/host-port.ts';
+import { formatHostPort } from '../../base/host-port.ts';
 import type { Reply, ReplyOf, Request } from '../../requests/request.ts';
 import { CallboardError, NODE_IS_DOWN, withStackOf } from '../errors.ts';
 import type { ServerAddress, World } from '../ports.ts';

@@ -1,6 +1,6 @@
 /** The key derivation of SCRAM (RFC 5802), which the client and the node share. */
 import { createHash, createHmac } from 'node:crypto';
-import type { ScramMechanism } from '../../model/access.ts';
+import type { ScramMechanism } from '../../model/access/access.ts';
 
 export const SCRAM_HASHES = {
   'SCRAM-SHA-256': { digest: 'sha256', bytes: 32 },

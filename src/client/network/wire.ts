@@ -3,7 +3,7 @@
 import { Decoder, Encoder } from '@msgpack/msgpack';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_MAX } from '../../model/limits.ts';
-import { INDEXED_START } from '../../model/named-queue.ts';
+import { INDEXED_START } from '../../model/queues/named-queue.ts';
 import { calls } from '../../protocols/native/calls.ts';
 import { type DecodedResponse, decodeResponse, encodeHello, encodeRequest } from '../../protocols/native/codec.ts';
 import {

@@ -1,8 +1,9 @@
 /** The operations that remove users, rules and bans. They drop no messages. */
-import type { AclRule, Ban } from '../../model/access.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
-import { printable } from '../../model/printable.ts';
+
+import { printable } from '../../base/printable.ts';
+import type { AclRule, Ban } from '../../model/access/access.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import { noting, type Run, tryImpact, tryRead, validating } from './operation.ts';

@@ -1,9 +1,9 @@
 /** The operations that set, delete and migrate keyed actors. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ActorChanged } from '../../model/actor-requests.ts';
-import type { Impact } from '../../model/impact.ts';
-import { messagesText } from '../../model/impact-text.ts';
-import type { ActorSnapshot } from '../../model/keyed-actors.ts';
+import type { ActorChanged } from '../../model/components/actor-requests.ts';
+import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { messagesText } from '../../model/operations/impact-text.ts';
 import { type ActorUpdate, changeOf, checkKey } from '../actors/actors.ts';
 import type { ActorMigration } from '../actors/migration.ts';
 import type { Client } from '../client.ts';

@@ -1,8 +1,9 @@
 /** The operations that remove a plugin or a node. */
+
+import type { PluginStatus } from '../../model/components/plugins.ts';
 import type { NodeId } from '../../model/ids.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
-import type { PluginStatus } from '../../model/plugins.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import type { MoveStatus } from '../../requests/calls/cluster.ts';
 import type { Client } from '../client.ts';
 import { noting, type Run, tryImpact, validating } from './operation.ts';

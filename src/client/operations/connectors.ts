@@ -1,7 +1,7 @@
 /** The operations on a connector: writing its topics to the target again. */
-import type { ConnectorStatus } from '../../model/connectors.ts';
+import type { ConnectorStatus } from '../../model/components/connectors.ts';
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
-import type { Impact } from '../../model/impact.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import type { Client } from '../client.ts';
 import { CallboardError, onCode } from '../errors.ts';
 import { type Run, sum } from './operation.ts';

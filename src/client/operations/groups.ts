@@ -1,8 +1,8 @@
 /** The operations on a consumer group. */
 
-import { impactUnknown } from '../../model/dependents.ts';
-import type { Effect, Impact } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
+import type { Effect, Impact } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import type { GroupDescription, ResetPartition } from '../admin.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';

@@ -1,9 +1,10 @@
 /** Deletes a mirror. Its manager counts the messages, and this adds the consumers of the topics that are deleted with it. */
-import { droppedFor, foldDependents, handlesMessages, sumOfImpacts } from '../../model/dependents.ts';
-import { NO_IMPACT } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
+
 import type { MirrorResults } from '../../model/mirror/reports.ts';
 import type { MirrorOptions } from '../../model/mirror/spec.ts';
+import { droppedFor, foldDependents, handlesMessages, sumOfImpacts } from '../../model/operations/dependents.ts';
+import { NO_IMPACT } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import type { Client } from '../client.ts';
 import { type Run, tryImpact } from './operation.ts';
 

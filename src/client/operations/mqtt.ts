@@ -1,6 +1,6 @@
 /** The operations on MQTT sessions and retained messages. */
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import type { Client } from '../client.ts';
 import { dropping, type Run, tryImpact, validating } from './operation.ts';
 

@@ -5,8 +5,8 @@
  * A dry run sends the real request with `validateOnly`, so that the broker checks the same rights and conditions. The
  * counts come from the calls that describe the subject. A failure to count never stops the command.
  */
-import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../model/dependents.ts';
-import { type Effect, type Impact, NO_IMPACT } from '../../model/impact.ts';
+import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../model/operations/dependents.ts';
+import { type Effect, type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { CallboardError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 

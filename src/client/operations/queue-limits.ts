@@ -1,8 +1,9 @@
 /** Changes a queue's settings, and counts the messages that its stricter limits remove at once. */
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { keepLimitsOf } from '../../model/kept-jobs.ts';
-import { printable } from '../../model/printable.ts';
-import type { QueueSettings } from '../../model/queue.ts';
+
+import { printable } from '../../base/printable.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { keepLimitsOf } from '../../model/queues/kept-jobs.ts';
+import type { QueueSettings } from '../../model/queues/queue.ts';
 import type { Client } from '../client.ts';
 import type { CallOptions } from '../network/call.ts';
 import { type MatchCount, NO_MATCHES } from '../queue/match-count.ts';

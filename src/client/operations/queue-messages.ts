@@ -1,10 +1,10 @@
 /** The operations on single messages of a queue, on those in one state, and on dead letters. */
 
-import { impactUnknown } from '../../model/dependents.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { messagesText } from '../../model/impact-text.ts';
-import type { MessageState } from '../../model/queue.ts';
-import { parseHandle } from '../../model/schedule.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { messagesText } from '../../model/operations/impact-text.ts';
+import type { MessageState } from '../../model/queues/queue.ts';
+import { parseHandle } from '../../model/queues/schedule.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import type { DeadLetterSelection, RedriveOptions } from '../queue/dead-letters.ts';

@@ -1,10 +1,10 @@
 /** The operations on a whole queue. */
 
-import { impactUnknown } from '../../model/dependents.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
-import type { Impact } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
-import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';

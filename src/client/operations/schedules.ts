@@ -1,5 +1,5 @@
 /** The operations on delayed and repeating messages. */
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import type { Client } from '../client.ts';
 import { noting, type Run } from './operation.ts';
 

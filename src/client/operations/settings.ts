@@ -1,7 +1,8 @@
 /** The changes of settings that may shorten a retention. */
-import type { Impact } from '../../model/impact.ts';
-import type { SettingChange } from '../../model/live-settings.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+
+import type { SettingChange } from '../../model/metadata/live-settings.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 import type { Client } from '../client.ts';
 import type { Run } from './operation.ts';
 import { withUndo } from './undo.ts';

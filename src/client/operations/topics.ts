@@ -1,5 +1,5 @@
 /** The operation that deletes a topic. */
-import type { Impact } from '../../model/impact.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import type { Client } from '../client.ts';
 import type { Run } from './operation.ts';
 import { withUndo } from './undo.ts';

@@ -1,5 +1,5 @@
 /** Lets an operator's action be taken back. */
-import type { Impact } from '../../model/impact.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
 import { type Run, tryRead, type UndoField } from './operation.ts';

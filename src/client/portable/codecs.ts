@@ -7,7 +7,7 @@ import { openLz4Frame } from '../../compression/lz4-frame.ts';
 import { frameSnappy, unframeSnappy } from '../../compression/snappy-frame.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { KIB } from '../../model/limits.ts';
-import type { Decompress } from '../../model/record.ts';
+import type { Decompress } from '../../records/record.ts';
 
 /** Input is fed in pieces, so that the size limit stops a stream early. */
 const PIECE_BYTES = 4 * KIB;

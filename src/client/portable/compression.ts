@@ -1,6 +1,6 @@
 /** Replaces the codecs in `callboard-client` on Node: the fast ones where zlib or an installed package has them. */
 import * as fast from '../../compression/compression.ts';
-import type { Decompress } from '../../model/record.ts';
+import type { Decompress } from '../../records/record.ts';
 import * as portable from './codecs.ts';
 
 const chosen = new Map<fast.CompressionCodec, typeof portable>();

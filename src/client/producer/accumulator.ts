@@ -4,10 +4,10 @@
  * sender.
  */
 
-import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
-import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../model/batch-builder.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../records/batch.ts';
+import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../records/batch-builder.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';

@@ -3,9 +3,9 @@
  * They are merged just before they are sent, when the link's speed is known.
  */
 import { decompress } from '../../compression/compression.ts';
-import { BatchBuilder, type BatchOptions } from '../../model/batch-builder.ts';
 import { MIB } from '../../model/limits.ts';
-import { openRecords } from '../../model/record.ts';
+import { BatchBuilder, type BatchOptions } from '../../records/batch-builder.ts';
+import { openRecords } from '../../records/record.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError } from '../errors.ts';
 import type { Batch } from './partition-queue.ts';

@@ -6,10 +6,11 @@
  * batches return, then restarts from the head of the queue. A batch with an unknown outcome is never resent under a new
  * producer id, which could duplicate it.
  */
-import { SEQUENCE_MAX, stampProducer } from '../../model/batch.ts';
+
 import type { Fault, FaultCode } from '../../model/faults.ts';
 import type { PartitionIndex, ProducerEpoch, ProducerId, TopicId } from '../../model/ids.ts';
 import { PRODUCER_BATCHES_KEPT } from '../../model/limits.ts';
+import { SEQUENCE_MAX, stampProducer } from '../../records/batch.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError } from '../errors.ts';
 import type { Receipt } from './delivery.ts';

@@ -12,7 +12,7 @@ export type Partitioner = (
   message: { readonly topic: string; readonly value: Uint8Array | null },
 ) => number;
 
-export { murmur2, partitionOfKey } from '../../model/key-hash.ts';
+export { murmur2, partitionOfKey } from '../../records/key-hash.ts';
 
 /** Tracks the current partition for messages without a key. */
 export class Sticky {

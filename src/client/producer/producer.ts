@@ -5,10 +5,10 @@
  */
 
 import { type CompressionCodec, compressorFor } from '../../compression/compression.ts';
-import { CODECS } from '../../model/batch.ts';
 import type { FaultCode } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { CODECS } from '../../records/batch.ts';
 import type { Acks } from '../../requests/calls/produce.ts';
 import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';

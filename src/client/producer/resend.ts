@@ -1,7 +1,7 @@
 /** Recovers the messages of a batch whose topic has been deleted, because another topic may have its name now. */
 import { decompress } from '../../compression/compression.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
-import { openRecords } from '../../model/record.ts';
+import { openRecords } from '../../records/record.ts';
 import { CallboardError } from '../errors.ts';
 import { messageBytes } from '../message.ts';
 import type { Outgoing } from './accumulator.ts';

@@ -1,7 +1,7 @@
 /** Partition selectors for messages without a key: by weight, or in rotation over all, nearby or responsive partitions. */
 import { inspect } from 'node:util';
 import type { PartitionIndex } from '../../model/ids.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { invalidOption } from '../errors.ts';
 import type { Routes } from '../network/routes.ts';
 import type { World } from '../ports.ts';

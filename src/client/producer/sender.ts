@@ -3,12 +3,12 @@
  * obtains producer ids and enforces delivery deadlines. Each batch succeeds or fails exactly once.
  */
 
-import { readAttributes, readRecordCount, TRANSACTIONAL_FLAG } from '../../model/batch.ts';
-import type { BatchOptions } from '../../model/batch-builder.ts';
-import { writeInt16 } from '../../model/bytes.ts';
+import { writeInt16 } from '../../base/bytes.ts';
 import { type Fault, fault } from '../../model/faults.ts';
-import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { KIB, MIB, WAIT_MS_MAX } from '../../model/limits.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
+import { readAttributes, readRecordCount, TRANSACTIONAL_FLAG } from '../../records/batch.ts';
+import type { BatchOptions } from '../../records/batch-builder.ts';
 import type { Acks, ProduceReply, ProduceRequest } from '../../requests/calls/produce.ts';
 import type { Reply } from '../../requests/request.ts';
 import { CallboardError, toError } from '../errors.ts';

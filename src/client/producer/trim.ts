@@ -1,9 +1,9 @@
 /** Takes the records on which an interceptor has failed out of their batch. */
 import { decompress } from '../../compression/compression.ts';
-import { BatchBuilder, type BatchOptions } from '../../model/batch-builder.ts';
-import { decodeFailed } from '../../model/failed-records.ts';
+import { decodeFailed } from '../../model/components/failed-records.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
-import { openRecords } from '../../model/record.ts';
+import { BatchBuilder, type BatchOptions } from '../../records/batch-builder.ts';
+import { openRecords } from '../../records/record.ts';
 import { crc32c } from '../checksum.ts';
 import type { Batch } from './partition-queue.ts';
 

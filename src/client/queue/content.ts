@@ -1,8 +1,8 @@
 /** Converts between the client's message types and those of the queue requests. */
 
 import type { MessageContent } from '../../model/message.ts';
-import type { Delivery } from '../../model/queue.ts';
-import { TIMESTAMP_HEADER } from '../../model/schedule.ts';
+import type { Delivery } from '../../model/queues/queue.ts';
+import { TIMESTAMP_HEADER } from '../../model/queues/schedule.ts';
 import {
   bufferOf,
   checkMembers,

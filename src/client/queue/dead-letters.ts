@@ -3,19 +3,19 @@
  * named like the topic, records which of them are resolved.
  */
 
-import { mayBeOwned } from '../../model/components.ts';
-import { causeOf } from '../../model/dead-letter-cause.ts';
-import { redriveRetention } from '../../model/derived-topics.ts';
+import { mayBeOwned } from '../../model/components/components.ts';
 import { fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
-import { ownIdOf } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
-import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
-import { protectedQueue } from '../../model/protection.ts';
-import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
-import type { Topic } from '../../model/topic.ts';
+import { protectedQueue } from '../../model/operations/protection.ts';
+import { causeOf } from '../../model/queues/dead-letter-cause.ts';
+import { ownIdOf } from '../../model/queues/job.ts';
+import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/queues/named-queue.ts';
+import type { Delivery, PartitionQueueRef } from '../../model/queues/queue.ts';
+import { redriveRetention } from '../../model/topics/derived-topics.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { DEAD_LETTER, headerNumber, headerText } from '../../records/properties.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';

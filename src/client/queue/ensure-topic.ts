@@ -1,8 +1,8 @@
 /** Creates the topics that the client itself needs for jobs, retries, dead letters and replies. */
 
-import { JOB_TOPIC_SETTINGS } from '../../model/job-topic.ts';
-import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/schedule.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import { JOB_TOPIC_SETTINGS } from '../../model/queues/job-topic.ts';
+import { SCHEDULED_BATCH_BYTES_MAX } from '../../model/queues/schedule.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 import { onCode, toError } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

@@ -1,12 +1,12 @@
 /** Describes a queue's messages for programs and people, from what the queue, its scheduler and its topics have. */
 
-import { attemptsIn } from '../../model/attempt-history.ts';
-import { addressOf, JOB, type JobOutcome, ownIdOf } from '../../model/job.ts';
-import { tryParseJson } from '../../model/json.ts';
+import { tryParseJson } from '../../base/json.ts';
+import type { RecordOrigin } from '../../model/components/plugins.ts';
 import type { PublishedMessage } from '../../model/message.ts';
-import type { RecordOrigin } from '../../model/plugins.ts';
-import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
-import type { HeldMessage, MessageState } from '../../model/queue.ts';
+import { attemptsIn } from '../../model/queues/attempt-history.ts';
+import { addressOf, JOB, type JobOutcome, ownIdOf } from '../../model/queues/job.ts';
+import type { HeldMessage, MessageState } from '../../model/queues/queue.ts';
+import { DEAD_LETTER, headerNumber, headerText } from '../../records/properties.ts';
 import type { Message } from '../message.ts';
 import { ReceivedMessage } from '../received-message.ts';
 import { buffersOf } from './content.ts';

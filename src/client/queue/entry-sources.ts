@@ -1,14 +1,20 @@
 /** The places in which the messages of one state lie, each of which is read page by page. */
 
-import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
-import { addressOf, JOB, ownIdOf, RESULT_PARTITIONS } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
-import { DEAD_LETTER, headerText } from '../../model/properties.ts';
-import { type HeldMessage, type MessageState, NO_OFFSET, type QueueRef, type QueueReport } from '../../model/queue.ts';
-import { Records } from '../../model/record.ts';
-import { type DueKey, formatHandle, HELD } from '../../model/schedule.ts';
-import type { Topic } from '../../model/topic.ts';
+import { addressOf, JOB, ownIdOf, RESULT_PARTITIONS } from '../../model/queues/job.ts';
+import {
+  type HeldMessage,
+  type MessageState,
+  NO_OFFSET,
+  type QueueRef,
+  type QueueReport,
+} from '../../model/queues/queue.ts';
+import { type DueKey, formatHandle, HELD } from '../../model/queues/schedule.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../records/batch.ts';
+import { DEAD_LETTER, headerText } from '../../records/properties.ts';
+import { Records } from '../../records/record.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { invalidOption } from '../errors.ts';
 import { type Draft, finishedEntry, heldEntry, jobIdOf } from './entries.ts';

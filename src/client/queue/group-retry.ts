@@ -3,12 +3,12 @@
  * the group also consumes. At the delivery limit the copy goes to `<group>.dlq` instead.
  */
 
-import { deadLetterRetention, originHeaders, retryRetention } from '../../model/derived-topics.ts';
-import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/named-queue.ts';
-import { ORIGINAL_DELETED } from '../../model/plugins.ts';
-import { DEAD_LETTER, headerNumber, headerText } from '../../model/properties.ts';
-import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queue.ts';
-import { mergeQueueSettings, retryDelayMs } from '../../model/queue-settings.ts';
+import { ORIGINAL_DELETED } from '../../model/components/plugins.ts';
+import { deadLetterTopicOf, NATIVE_BACKOFF, retryTopicOf } from '../../model/queues/named-queue.ts';
+import type { Backoff, DeadLetterReason, QueueSettings } from '../../model/queues/queue.ts';
+import { mergeQueueSettings, retryDelayMs } from '../../model/queues/queue-settings.ts';
+import { deadLetterRetention, originHeaders, retryRetention } from '../../model/topics/derived-topics.ts';
+import { DEAD_LETTER, headerNumber, headerText } from '../../records/properties.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import type { Message } from '../message.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

@@ -1,8 +1,8 @@
 /** Sends messages that are published only if a local transaction commits, and answers the broker's check-backs. */
 
-import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
-import { checkName } from '../../model/topic.ts';
+import { checkName } from '../../model/topics/topic.ts';
+import { BatchBuilder } from '../../records/batch-builder.ts';
 import type { CheckBack, HalfMessageId } from '../../requests/calls/scheduling.ts';
 import { crc32c } from '../checksum.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';

@@ -1,5 +1,6 @@
 /** Finds jobs by their ids, first in their queue and then among the finished ones, and adds their workers' reports. */
 
+import type { PublishedMessage } from '../../model/message.ts';
 import {
   DEFAULT_JOB_NAME,
   JOB,
@@ -11,11 +12,10 @@ import {
   reportIdOf,
   resultsTopicOf,
   tokenOf,
-} from '../../model/job.ts';
-import { isLimited, keepLimitsOf } from '../../model/kept-jobs.ts';
-import type { PublishedMessage } from '../../model/message.ts';
-import { headerText } from '../../model/properties.ts';
-import type { Topic } from '../../model/topic.ts';
+} from '../../model/queues/job.ts';
+import { isLimited, keepLimitsOf } from '../../model/queues/kept-jobs.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { headerText } from '../../records/properties.ts';
 import {
   type AttemptError,
   type Draft,

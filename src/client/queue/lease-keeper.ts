@@ -2,7 +2,7 @@
  * Renews the leases whose messages or settlements are held up by a transfer on a worker's connection. It uses a second
  * connection meanwhile, because its renewals would wait behind the same transfer.
  */
-import { QUEUE_DEFAULTS, type QueueRef, type Settlement } from '../../model/queue.ts';
+import { QUEUE_DEFAULTS, type QueueRef, type Settlement } from '../../model/queues/queue.ts';
 import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { readArrivingLeases } from '../network/wire.ts';
 import { ignore } from '../wait.ts';

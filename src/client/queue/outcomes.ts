@@ -1,11 +1,11 @@
 /** Reads and changes an outcome queue, which records the finished messages of one partition that are still kept. */
 
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
-import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type PublishedMessage } from '../../model/message.ts';
-import type { PartitionQueueRef, QueueReport } from '../../model/queue.ts';
-import type { Topic } from '../../model/topic.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
+import type { PartitionQueueRef, QueueReport } from '../../model/queues/queue.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { QueueView } from './queue-view.ts';
 

@@ -1,8 +1,8 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
 
 import type { TopicId } from '../../model/ids.ts';
-import { resultsTopicOf } from '../../model/job.ts';
-import { needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/named-queue.ts';
+import { resultsTopicOf } from '../../model/queues/job.ts';
+import { needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/queues/named-queue.ts';
 import {
   QUEUE_DEFAULTS,
   type QueueRef,
@@ -10,7 +10,7 @@ import {
   type QueueSettings,
   type QueueTotals,
   type QueueWorker,
-} from '../../model/queue.ts';
+} from '../../model/queues/queue.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';

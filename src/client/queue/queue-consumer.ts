@@ -1,8 +1,8 @@
 /** A worker of a queue. Workers share partitions message by message, and each message is settled on its own. */
 
-import { JOB_ATTEMPTS_MAX } from '../../model/job.ts';
-import { QUEUE_BATCH_MAX, type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
-import { isIntegerIn } from '../../model/queue-settings.ts';
+import { JOB_ATTEMPTS_MAX } from '../../model/queues/job.ts';
+import { QUEUE_BATCH_MAX, type QueueDefinition, retryTopicOf } from '../../model/queues/named-queue.ts';
+import { isIntegerIn } from '../../model/queues/queue-settings.ts';
 import { isInCallback, runCallback } from '../consumer/callback-scope.ts';
 import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';

@@ -1,6 +1,6 @@
 /** A message leased from a queue, with the methods that settle it. */
 
-import type { Delivery, QueueRef, Settlement } from '../../model/queue.ts';
+import type { Delivery, QueueRef, Settlement } from '../../model/queues/queue.ts';
 import type { JobPlace } from '../../requests/calls/queue-messages.ts';
 import { CallboardError } from '../errors.ts';
 import { signalOf } from '../handlers.ts';

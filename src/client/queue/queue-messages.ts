@@ -1,11 +1,17 @@
 /** Lists the messages of a native queue by their state, and opens, cancels, retries or removes them. */
 
-import { isJobId, JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX, parseAddress, RESULT_PARTITIONS } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { protectedQueue } from '../../model/protection.ts';
-import { MESSAGE_STATES, type MessageState, type QueueRef, REMOVABLE_STATES } from '../../model/queue.ts';
-import { parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
+import { protectedQueue } from '../../model/operations/protection.ts';
+import {
+  isJobId,
+  JOB_ID_CHARS_MAX,
+  JOBS_PER_REQUEST_MAX,
+  parseAddress,
+  RESULT_PARTITIONS,
+} from '../../model/queues/job.ts';
+import { MESSAGE_STATES, type MessageState, type QueueRef, REMOVABLE_STATES } from '../../model/queues/queue.ts';
+import { parseHandle, type ScheduleHandle } from '../../model/queues/schedule.ts';
 import { CallboardError, invalidOption, onCode } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

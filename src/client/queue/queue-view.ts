@@ -1,12 +1,12 @@
 /** The requests of one call about the messages of a queue. */
 
 import type { Offset, PartitionIndex, Timestamp, TopicId } from '../../model/ids.ts';
-import { JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../model/job.ts';
 import type { PublishedMessage } from '../../model/message.ts';
-import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
-import { headerText, PROPERTY } from '../../model/properties.ts';
-import type { QueueReport } from '../../model/queue.ts';
-import type { Topic } from '../../model/topic.ts';
+import { JOBS_PER_REQUEST_MAX, resultsTopicOf } from '../../model/queues/job.ts';
+import { deadLetterTopicOf, type QueueDefinition } from '../../model/queues/named-queue.ts';
+import type { QueueReport } from '../../model/queues/queue.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { headerText, PROPERTY } from '../../records/properties.ts';
 import type { ReplyOf, Request, RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, onCode } from '../errors.ts';

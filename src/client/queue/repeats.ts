@@ -1,8 +1,8 @@
 /** Creates, lists and removes repeating messages. */
 
-import { BatchBuilder } from '../../model/batch-builder.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import { CATCH_UP_MS_DEFAULT, type RepeatTiming } from '../../model/repeat.ts';
+import { CATCH_UP_MS_DEFAULT, type RepeatTiming } from '../../model/queues/repeat.ts';
+import { BatchBuilder } from '../../records/batch-builder.ts';
 import type { RepeatReport } from '../../requests/calls/scheduling.ts';
 import { crc32c } from '../checksum.ts';
 import { invalidOption } from '../errors.ts';

@@ -1,9 +1,9 @@
 /** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
 
-import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/actor-requests.ts';
-import { retryTopicOf } from '../../model/named-queue.ts';
-import { DEAD_LETTER, headerBytes, PROPERTY, REPLY_ERROR } from '../../model/properties.ts';
-import { quoteShort } from '../../model/text.ts';
+import { quoteShort } from '../../base/text.ts';
+import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/components/actor-requests.ts';
+import { retryTopicOf } from '../../model/queues/named-queue.ts';
+import { DEAD_LETTER, headerBytes, PROPERTY, REPLY_ERROR } from '../../records/properties.ts';
 import { Reader } from '../consumer/reader.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { wasInterrupted } from '../handlers.ts';

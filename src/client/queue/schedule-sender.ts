@@ -1,17 +1,17 @@
 /** Sends delayed and deduplicated messages in small batches. Each batch carries a token, so retries do not schedule it twice. */
 
-import { BatchBuilder, recordBytesMax } from '../../model/batch-builder.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
 import type { MessageContent } from '../../model/message.ts';
-import { headerText, PROPERTY, textHeader } from '../../model/properties.ts';
 import {
   DEDUPLICATED_PER_REQUEST_MAX,
   formatHandle,
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
-} from '../../model/schedule.ts';
-import type { Topic } from '../../model/topic.ts';
+} from '../../model/queues/schedule.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { BatchBuilder, recordBytesMax } from '../../records/batch-builder.ts';
+import { headerText, PROPERTY, textHeader } from '../../records/properties.ts';
 import type { DeduplicationId } from '../../requests/calls/scheduling.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import { crc32c } from '../checksum.ts';

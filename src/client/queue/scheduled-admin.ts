@@ -1,16 +1,16 @@
 /** Lists, cancels and reschedules delayed messages. */
 
-import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
 import type { TopicId } from '../../model/ids.ts';
-import { Records } from '../../model/record.ts';
 import {
   type DueKey,
   formatHandle,
   parseHandle,
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
-} from '../../model/schedule.ts';
-import { checkName } from '../../model/topic.ts';
+} from '../../model/queues/schedule.ts';
+import { checkName } from '../../model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../records/batch.ts';
+import { Records } from '../../records/record.ts';
 import type { ScheduledCount } from '../../requests/calls/scheduling.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';

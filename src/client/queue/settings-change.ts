@@ -1,7 +1,7 @@
 /** Prepares a change of a queue's settings, and tells a program when its settings differ from those in force. */
-import { showBackoff } from '../../model/backoff.ts';
-import { nativeSettings, type QueueDefinition } from '../../model/named-queue.ts';
-import { type Backoff, QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
+import { showBackoff } from '../../model/queues/backoff.ts';
+import { nativeSettings, type QueueDefinition } from '../../model/queues/named-queue.ts';
+import { type Backoff, QUEUE_DEFAULTS, type QueueSettings } from '../../model/queues/queue.ts';
 import { showQuantity } from '../../model/units.ts';
 import type { Reporter } from '../reporter.ts';
 

@@ -1,7 +1,7 @@
 /** Sends the settlements of one event-loop turn together, merging adjacent messages into ranges. */
 
-import { REPORTS_BYTES_MAX } from '../../model/job.ts';
-import { type Delivery, QUEUE_DEFAULTS, type QueueRef, type Settlement } from '../../model/queue.ts';
+import { REPORTS_BYTES_MAX } from '../../model/queues/job.ts';
+import { type Delivery, QUEUE_DEFAULTS, type QueueRef, type Settlement } from '../../model/queues/queue.ts';
 import { CallboardError, toError } from '../errors.ts';
 import type { ResponseHandler } from '../network/connection.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';

@@ -3,8 +3,8 @@
 import type { Fault } from '../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import { type QueueDefinition, retryTopicOf } from '../../model/named-queue.ts';
-import { QUEUE_DEFAULTS } from '../../model/queue.ts';
+import { type QueueDefinition, retryTopicOf } from '../../model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS } from '../../model/queues/queue.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError } from '../errors.ts';
 import { FAILOVER_FAULTS } from '../network/call.ts';

@@ -1,8 +1,8 @@
 /** Picks the leased records out of stored batches. */
 import { decompress } from '../../compression/compression.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
-import type { Delivery, PartitionQueueRef } from '../../model/queue.ts';
-import { openRecords } from '../../model/record.ts';
+import type { Delivery, PartitionQueueRef } from '../../model/queues/queue.ts';
+import { openRecords } from '../../records/record.ts';
 import type { ReceivedPart } from '../../requests/calls/named-queues.ts';
 import { CallboardError } from '../errors.ts';
 

@@ -1,6 +1,6 @@
 /** A compacted topic as a map in memory. When its copy of the topic becomes invalid, it loads another and swaps them. */
 import { MIB } from '../../model/limits.ts';
-import { isCompacted, type Topic } from '../../model/topic.ts';
+import { isCompacted, type Topic } from '../../model/topics/topic.ts';
 import { CallboardError, invalidOption, onCode, toError } from '../errors.ts';
 import type { InterceptorOptions } from '../interceptors.ts';
 import { Backoff } from '../network/backoff.ts';

@@ -1,6 +1,6 @@
 /** Reads one topic from its beginning into rows, and follows it until its offsets can no longer be trusted. */
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { feedOptions } from '../consumer/reader.ts';
 import { CallboardError, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';

@@ -1,6 +1,7 @@
 /** Selects the rules that apply to a principal. The indexes are shared, so a new login costs the same with any number of rules. */
-import type { AclRule, LoginRule, Resource, ResourceType, WildcardClients } from '../../model/access.ts';
-import { inRange, parseRange, rangeKey } from '../../model/address-range.ts';
+
+import { inRange, parseRange, rangeKey } from '../../base/address-range.ts';
+import type { AclRule, LoginRule, Resource, ResourceType, WildcardClients } from '../../model/access/access.ts';
 import { EVERY_ADDRESS, type Rule, RuleIndex, type Scopes, SOME_ADDRESS } from './rule-index.ts';
 import { type Candidates, isWithheld, type Subject } from './rules.ts';
 

@@ -1,8 +1,9 @@
 /** Decides whom a ban applies to. Providers vary the case of their names, so that does not matter for those. */
-import type { Ban } from '../../model/access.ts';
-import { parseRange, rangeKey } from '../../model/address-range.ts';
-import { murmur2 } from '../../model/key-hash.ts';
-import { type Principal, SSO_GROUP } from '../../model/principal.ts';
+
+import { parseRange, rangeKey } from '../../base/address-range.ts';
+import type { Ban } from '../../model/access/access.ts';
+import { type Principal, SSO_GROUP } from '../../model/access/principal.ts';
+import { murmur2 } from '../../records/key-hash.ts';
 
 const digestOf = (group: string): string =>
   `${(murmur2(new TextEncoder().encode(group.toLowerCase())) >>> 0).toString(36)},`;

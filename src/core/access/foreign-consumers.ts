@@ -1,9 +1,9 @@
 /** Decides which consumers of an app's topic keep less of it from retention, because they belong to others. */
 import { savedUses } from '../../model/activity/saved-uses.ts';
 import { USE_DOCUMENTS, type Use } from '../../model/activity/use.ts';
-import { appNameOf, appOfTopic, findApp } from '../../model/app.ts';
+import { appNameOf, appOfTopic, findApp } from '../../model/budgets/app.ts';
 import type { Documents } from '../../model/metadata/documents.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { Policy } from './policy.ts';
 
 /** Undefined is a user that was not recorded. */

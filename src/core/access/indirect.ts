@@ -11,12 +11,12 @@ import {
   type Resource,
   type Right,
   type Security,
-} from '../../model/access.ts';
+} from '../../model/access/access.ts';
 import { mapsExchange, qualifiedName, vhostOf } from '../../model/amqp/mapping.ts';
 import type { Fault } from '../../model/faults.ts';
 import { isPrefix } from '../../model/mqtt/mapping.ts';
-import { deadLetterTopicOf, ROCKETMQ_RETRY_PREFIX } from '../../model/named-queue.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import { deadLetterTopicOf, ROCKETMQ_RETRY_PREFIX } from '../../model/queues/named-queue.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 
 /** Stands for the user of an object that has none. Only topic modes apply to it. */
 const UNRECORDED: Principal = { user: '(unrecorded)', address: '', internal: true };

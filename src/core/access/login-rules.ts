@@ -1,5 +1,5 @@
 /** Validates the rules that an outside authenticator grants for one login. */
-import type { LoginRule } from '../../model/access.ts';
+import type { LoginRule } from '../../model/access/access.ts';
 import { checkRule } from './rules.ts';
 
 /** The rules are stored with each will and binding of the login, and must fit a service token. */

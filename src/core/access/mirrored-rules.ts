@@ -3,9 +3,9 @@
  * an application keeps the rights that it had when its topics were promoted.
  */
 
-import { type AclRule, patternOf } from '../../model/access.ts';
+import { quoteShort } from '../../base/text.ts';
+import { type AclRule, patternOf } from '../../model/access/access.ts';
 import { type MirrorSpec, matchesAny, selectsTopic } from '../../model/mirror/spec.ts';
-import { quoteShort } from '../../model/text.ts';
 import { documentKeys } from './policy.ts';
 import { checkRule } from './rules.ts';
 

@@ -1,4 +1,6 @@
 /** One version of the accounts, rules, bans and topic modes, parsed from their metadata documents. Makes all access decisions. */
+
+import { parseAddress, UNKNOWN_ADDRESS } from '../../base/address-range.ts';
 import {
   type AclRule,
   type Action,
@@ -11,13 +13,12 @@ import {
   type StoredSecret,
   type TopicMode,
   type WildcardClients,
-} from '../../model/access.ts';
-import { parseAddress, UNKNOWN_ADDRESS } from '../../model/address-range.ts';
+} from '../../model/access/access.ts';
+import type { ScramCredentials } from '../../model/access/password-hash.ts';
+import { SSO_GROUP, SSO_USER } from '../../model/access/principal.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { isStateTopic } from '../../model/mirror/link.ts';
-import type { ScramCredentials } from '../../model/password-hash.ts';
-import { SSO_GROUP, SSO_USER } from '../../model/principal.ts';
 import { ApplicableRules } from './applicable-rules.ts';
 import { BanIndex, endOf } from './bans.ts';
 import { decide, denyingRule } from './rules.ts';

@@ -1,10 +1,10 @@
 /** Applies the rule for indirect access to the dead-letter settings of a named queue. */
-import type { Principal, Security } from '../../model/access.ts';
+import type { Principal, Security } from '../../model/access/access.ts';
 import { ok, type Result } from '../../model/faults.ts';
-import { resultsTopicOf } from '../../model/job.ts';
-import { KEEP_NAMES } from '../../model/kept-jobs.ts';
-import { deadLetterTopicOf, type QueueDefinition } from '../../model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queue.ts';
+import { resultsTopicOf } from '../../model/queues/job.ts';
+import { KEEP_NAMES } from '../../model/queues/kept-jobs.ts';
+import { deadLetterTopicOf, type QueueDefinition } from '../../model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../model/queues/queue.ts';
 import { addDeclarer, denyIndirect, moveRights, runAsOf } from './indirect.ts';
 
 export interface Redefinition {

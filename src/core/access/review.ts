@@ -1,6 +1,6 @@
 /** Lists the objects that need an administrator's attention, and assigns users to them. */
-import type { Authorizer, Principal, Right } from '../../model/access.ts';
-import type { DelegationReport, Findings, ReviewQuery } from '../../model/delegations.ts';
+import type { Authorizer, Principal, Right } from '../../model/access/access.ts';
+import type { DelegationReport, Findings, ReviewQuery } from '../../model/access/delegations.ts';
 import { denyIndirect } from './indirect.ts';
 
 /** Keeps a response within the size of a frame's fields. */

@@ -6,8 +6,9 @@
  * placeholders. The keys are sorted, so those with a common start form a range, and a search walks the ranges like the nodes
  * of a trie. Unlike a trie, this takes no memory for each level of a name.
  */
-import { type LoginRule, RESOURCE_TYPES, type Resource, type ResourceType } from '../../model/access.ts';
-import { parseRange, rangeKey } from '../../model/address-range.ts';
+
+import { parseRange, rangeKey } from '../../base/address-range.ts';
+import { type LoginRule, RESOURCE_TYPES, type Resource, type ResourceType } from '../../model/access/access.ts';
 import { isWildcard } from '../../model/mqtt/overlap.ts';
 import { PLACEHOLDER, ROOT_VHOST, type Subject, valuesOf } from './rules.ts';
 

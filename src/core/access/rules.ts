@@ -1,4 +1,6 @@
 /** Validates ACL rules and evaluates them with the semantics of Kafka's authorizer. */
+
+import { parseRange } from '../../base/address-range.ts';
 import {
   ACTIONS,
   type AclRule,
@@ -9,8 +11,7 @@ import {
   RESOURCE_TYPES,
   type Resource,
   type WildcardClients,
-} from '../../model/access.ts';
-import { parseRange } from '../../model/address-range.ts';
+} from '../../model/access/access.ts';
 import { vhostPrefix } from '../../model/amqp/mapping.ts';
 import { intersection } from '../../model/mqtt/overlap.ts';
 

@@ -1,10 +1,17 @@
 /** Holds clients' changes of topics to the limits of their apps. Mirrors and restores are exempt, but count. */
-import type { Allowance } from '../../model/access.ts';
-import { appNameOf, findApp, isNamedAfterApp, isOutcomeTopic, mqttTopicOf, takenByApp } from '../../model/app.ts';
+import type { Allowance } from '../../model/access/access.ts';
+import { SSO_USER } from '../../model/access/principal.ts';
+import {
+  appNameOf,
+  findApp,
+  isNamedAfterApp,
+  isOutcomeTopic,
+  mqttTopicOf,
+  takenByApp,
+} from '../../model/budgets/app.ts';
 import { type Fault, fault } from '../../model/faults.ts';
-import { RESULT_PARTITIONS, resultsTopicOf } from '../../model/job.ts';
-import { SSO_USER } from '../../model/principal.ts';
-import type { Topic } from '../../model/topic.ts';
+import { RESULT_PARTITIONS, resultsTopicOf } from '../../model/queues/job.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogChange } from './decide.ts';
 

@@ -4,13 +4,13 @@
  * unless that says so.
  */
 
-import { assert, unreachable } from '../../model/assert.ts';
+import { assert, unreachable } from '../../base/assert.ts';
+import { Usage } from '../../model/budgets/usage.ts';
 import { FIRST_USER_PARTITION, id, type PartitionId, type ProducerId, type TopicId } from '../../model/ids.ts';
 import type { Quotas } from '../../model/metadata/quotas.ts';
 import { SharedMetadata } from '../../model/metadata/shared-metadata.ts';
-import { remoteLogsOf, type Topic } from '../../model/topic.ts';
-import { type AlteredDefaults, DEFAULTS_SCOPES, fromStored, UNALTERED } from '../../model/topic-defaults.ts';
-import { Usage } from '../../model/usage.ts';
+import { remoteLogsOf, type Topic } from '../../model/topics/topic.ts';
+import { type AlteredDefaults, DEFAULTS_SCOPES, fromStored, UNALTERED } from '../../model/topics/topic-defaults.ts';
 import type { CatalogRecord } from './record.ts';
 import { afterDefaults } from './shortened-topics.ts';
 

@@ -1,19 +1,19 @@
 /** Validates catalog requests and returns the records that implement them, without changing state. */
 
-import type { Allowance, Principal } from '../../model/access.ts';
+import { unreachable } from '../../base/assert.ts';
+import { quoteShort } from '../../base/text.ts';
+import type { Allowance, Principal } from '../../model/access/access.ts';
 import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
-import { unreachable } from '../../model/assert.ts';
-import { checkErasure } from '../../model/erasure.ts';
+import { QUOTAS_MAX, type Quota, type QuotaChange } from '../../model/budgets/quota.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { id, type PartitionId, type Timestamp } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../../model/limits.ts';
-import { nextVersion, type TopicEnds } from '../../model/mapping-starts.ts';
 import { REMOTE_LOGS_MAX } from '../../model/metadata/documents.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
-import { deadLetterTopicOf, definitionOf } from '../../model/named-queue.ts';
-import { isOrdered } from '../../model/ordered-topics.ts';
-import { QUOTAS_MAX, type Quota, type QuotaChange } from '../../model/quota.ts';
-import { quoteShort } from '../../model/text.ts';
+import { deadLetterTopicOf, definitionOf } from '../../model/queues/named-queue.ts';
+import { checkErasure } from '../../model/topics/erasure.ts';
+import { nextVersion, type TopicEnds } from '../../model/topics/mapping-starts.ts';
+import { isOrdered } from '../../model/topics/ordered-topics.ts';
 import {
   type ConfigTextChange,
   checkConflicts,
@@ -26,7 +26,7 @@ import {
   type Topic,
   type TopicSettings,
   usesRemoteStore,
-} from '../../model/topic.ts';
+} from '../../model/topics/topic.ts';
 import {
   changedDefaults,
   type DefaultsChange,
@@ -35,7 +35,7 @@ import {
   namesOf,
   picked,
   withDiscardMark,
-} from '../../model/topic-defaults.ts';
+} from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { giveUpDerived, isKeepable, type Keeping, keepTopic, markDerived } from './kept-topics.ts';
 import { checkGrowth } from './owned-topics.ts';

@@ -1,11 +1,11 @@
 /** Decides which deleted topics are kept for undo, and the records that keep them and bring them back. */
 
-import { derivedNamesOf, eraseWithinMsOf } from '../../model/erasure.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { nextVersion } from '../../model/mapping-starts.ts';
 import { isRestoreLink } from '../../model/mirror/link.ts';
-import { isInternal, type Topic } from '../../model/topic.ts';
-import { type UndoBase, undoEntry } from '../../model/undo.ts';
+import { type UndoBase, undoEntry } from '../../model/operations/undo.ts';
+import { derivedNamesOf, eraseWithinMsOf } from '../../model/topics/erasure.ts';
+import { nextVersion } from '../../model/topics/mapping-starts.ts';
+import { isInternal, type Topic } from '../../model/topics/topic.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 import { giveUp, keepForUndo } from './undo.ts';

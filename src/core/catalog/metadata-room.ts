@@ -1,12 +1,12 @@
 /** Refuses topics and documents that some shard has no heap for, unless giving up kept topics makes room. */
 
-import type { Allowance } from '../../model/access.ts';
-import { partitionPoint } from '../../model/collections.ts';
+import { partitionPoint } from '../../base/collections.ts';
+import type { Allowance } from '../../model/access/access.ts';
+import { checkShare } from '../../model/budgets/usage.ts';
 import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
 import { MIB, PARTITIONS_MAX, TOPICS_MAX } from '../../model/limits.ts';
 import { type HeapRoom, metadataBytes } from '../../model/metadata/heap-size.ts';
-import { UNDO_DOCUMENTS, undoEntry } from '../../model/undo.ts';
-import { checkShare } from '../../model/usage.ts';
+import { UNDO_DOCUMENTS, undoEntry } from '../../model/operations/undo.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 import { giveUp } from './undo.ts';

@@ -1,14 +1,15 @@
 /** The catalog's decisions about mirrored topics: the changes that a mirror makes, and those that it keeps clients from. */
 
+import type { Principal } from '../../model/access/principal.ts';
 import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Timestamp, TopicId } from '../../model/ids.ts';
-import { nextVersion } from '../../model/mapping-starts.ts';
 import { type Mirror, mirrorNamed } from '../../model/mirror/documents.ts';
 import { isReadOnly, isRewound, isStateTopic, type StoredLink, type TopicOrigin } from '../../model/mirror/link.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
-import type { Principal } from '../../model/principal.ts';
-import { withShortenings } from '../../model/shortened-retention.ts';
+import { withShortenings } from '../../model/operations/shortened-retention.ts';
+import type { RetentionUndo } from '../../model/operations/undo.ts';
+import { nextVersion } from '../../model/topics/mapping-starts.ts';
 import {
   type ConfigTextChange,
   type OwnSettings,
@@ -17,9 +18,8 @@ import {
   TOPIC_SETTINGS,
   type Topic,
   type TopicSettings,
-} from '../../model/topic.ts';
-import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
-import type { RetentionUndo } from '../../model/undo.ts';
+} from '../../model/topics/topic.ts';
+import { effectiveDefaults, namesOf, picked } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogChange, type CatalogDecision, decideChange, type TopicDefaults } from './decide.ts';
 import { isOfActors } from './owned-topics.ts';

@@ -1,12 +1,12 @@
 /** Refuses the changes of a topic that would break the plugin, connector or keyed actors that own it. */
 
-import { componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
+import { componentsOf, stopCommandOf, titleOf } from '../../model/components/components.ts';
+import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import { whileRunning } from '../../model/components/ownership.ts';
+import { STORE_SOURCE } from '../../model/components/plugins.ts';
 import { type Fault, fault } from '../../model/faults.ts';
-import { actorTopicsOf } from '../../model/keyed-actors.ts';
-import { whileRunning } from '../../model/ownership.ts';
-import { STORE_SOURCE } from '../../model/plugins.ts';
-import { mayExpire, type Topic, type TopicSettings } from '../../model/topic.ts';
-import { topicLosses } from '../../model/topic-losses.ts';
+import { mayExpire, type Topic, type TopicSettings } from '../../model/topics/topic.ts';
+import { topicLosses } from '../../model/topics/topic-losses.ts';
 import type { Catalog } from './catalog.ts';
 
 interface Change {

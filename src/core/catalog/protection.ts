@@ -1,9 +1,9 @@
 /** Applies the setting `protected` to the catalog's decisions. */
 import type { Fault } from '../../model/faults.ts';
-import { topicProtection } from '../../model/protection.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
-import { applyDefaults } from '../../model/topic-defaults.ts';
-import { topicLosses } from '../../model/topic-losses.ts';
+import { topicProtection } from '../../model/operations/protection.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { applyDefaults } from '../../model/topics/topic-defaults.ts';
+import { topicLosses } from '../../model/topics/topic-losses.ts';
 import type { Catalog } from './catalog.ts';
 
 interface Change {

@@ -6,10 +6,10 @@
 import type { TopicId } from '../../model/ids.ts';
 import { ERASE_HISTORY } from '../../model/metadata/documents.ts';
 import type { SharedRecord } from '../../model/metadata/shared-metadata.ts';
-import type { Starts } from '../../model/shortened-retention.ts';
-import { RECORD_TYPES } from '../../model/state-kinds.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
-import type { DefaultsScope } from '../../model/topic-defaults.ts';
+import { RECORD_TYPES } from '../../model/metadata/state-kinds.ts';
+import type { Starts } from '../../model/operations/shortened-retention.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import type { DefaultsScope } from '../../model/topics/topic-defaults.ts';
 
 export type CatalogRecord =
   | SharedRecord

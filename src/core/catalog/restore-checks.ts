@@ -1,13 +1,13 @@
 /** Validates the catalog records that a restore sends, because every node would crash on a malformed one. */
 
+import { isJson, isRecord } from '../../base/json.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FIRST_USER_PARTITION } from '../../model/ids.ts';
-import { isJson, isRecord } from '../../model/json.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { DOCUMENT_CHARS_MAX, type MetadataDocument } from '../../model/metadata/documents.ts';
-import { isBackedUpDocument, type LocalRecordType } from '../../model/state-kinds.ts';
-import { checkName, checkTopicSettings, type Topic } from '../../model/topic.ts';
-import { DEFAULTS_SCOPES } from '../../model/topic-defaults.ts';
+import { isBackedUpDocument, type LocalRecordType } from '../../model/metadata/state-kinds.ts';
+import { checkName, checkTopicSettings, type Topic } from '../../model/topics/topic.ts';
+import { DEFAULTS_SCOPES } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 

@@ -1,10 +1,10 @@
 /** Creates the read-only topic that a restore fills. */
 
-import type { RestoredTopic } from '../../model/backup.ts';
 import { ok, type Result } from '../../model/faults.ts';
 import { restoreLink } from '../../model/mirror/link.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
-import { effectiveDefaults, namesOf, picked, withoutInheritedDiscarding } from '../../model/topic-defaults.ts';
+import type { RestoredTopic } from '../../model/operations/backup.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { effectiveDefaults, namesOf, picked, withoutInheritedDiscarding } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { decideChange, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';

@@ -5,12 +5,12 @@
 
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
-import { nextVersion } from '../../model/mapping-starts.ts';
 import { isRestoreLink, isStateTopic, restoreLink, type TopicOrigin } from '../../model/mirror/link.ts';
 import { COPIED_LOGS, COPIED_LOGS_SETTINGS, firstIdsOf } from '../../model/mirror/state.ts';
-import { hiddenNameOf, RESTORE_ACTION } from '../../model/restored-topics.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
-import { effectiveDefaults, namesOf, picked } from '../../model/topic-defaults.ts';
+import { hiddenNameOf, RESTORE_ACTION } from '../../model/operations/restored-topics.ts';
+import { nextVersion } from '../../model/topics/mapping-starts.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { effectiveDefaults, namesOf, picked } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import type { TopicDefaults } from './decide.ts';
 import { keepTopic } from './kept-topics.ts';

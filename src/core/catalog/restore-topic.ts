@@ -1,11 +1,11 @@
 /** Fits a backup's topic to this cluster, and decides how a running cluster takes a single one. */
 
-import { componentsOf, stopCommandOf, titleOf } from '../../model/components.ts';
+import { componentsOf, stopCommandOf, titleOf } from '../../model/components/components.ts';
+import { STORE_SOURCE } from '../../model/components/plugins.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import { nextVersion } from '../../model/mapping-starts.ts';
 import { isRestoreLink } from '../../model/mirror/link.ts';
-import { STORE_SOURCE } from '../../model/plugins.ts';
-import { existsText, RESTORED_FROM, restoredBefore, restoredFromText } from '../../model/restored-topics.ts';
+import { existsText, RESTORED_FROM, restoredBefore, restoredFromText } from '../../model/operations/restored-topics.ts';
+import { nextVersion } from '../../model/topics/mapping-starts.ts';
 import {
   checkName,
   isInternal,
@@ -13,7 +13,7 @@ import {
   type Topic,
   type TopicSettings,
   usesRemoteStore,
-} from '../../model/topic.ts';
+} from '../../model/topics/topic.ts';
 import type { Catalog } from './catalog.ts';
 import type { TopicDefaults } from './decide.ts';
 import { isTopic } from './restore-checks.ts';

@@ -1,5 +1,8 @@
 /** Selects the catalog records of a backup, and decides how an empty cluster takes them over. */
 
+import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
+import type { DocumentsRecord, DocumentWrite } from '../../model/metadata/documents.ts';
+import { isBackedUpDocument, isBackedUpRecord } from '../../model/metadata/state-kinds.ts';
 import {
   BACKUP_DOCUMENTS,
   RESTORED,
@@ -7,11 +10,8 @@ import {
   type RestoredTopic,
   type RestoreMark,
   restoreMark,
-} from '../../model/backup.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import type { DocumentsRecord, DocumentWrite } from '../../model/metadata/documents.ts';
-import { isBackedUpDocument, isBackedUpRecord } from '../../model/state-kinds.ts';
-import type { Topic } from '../../model/topic.ts';
+} from '../../model/operations/backup.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { Catalog } from './catalog.ts';
 import { PRODUCER_BLOCK, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';

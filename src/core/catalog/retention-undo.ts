@@ -1,9 +1,9 @@
 /** Decides the undo of a shortened retention. */
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { afterUndo, restorable, shorteningsOf } from '../../model/shortened-retention.ts';
-import { effectiveDefaults, namesOf } from '../../model/topic-defaults.ts';
-import { undoEntry } from '../../model/undo.ts';
+import { afterUndo, restorable, shorteningsOf } from '../../model/operations/shortened-retention.ts';
+import { undoEntry } from '../../model/operations/undo.ts';
+import { effectiveDefaults, namesOf } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import { decideDefaults, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';

@@ -1,10 +1,10 @@
 /** Adds the undo entry to the records that shorten a retention. */
 
 import type { TopicId } from '../../model/ids.ts';
-import { afterChange, RETENTION_SETTINGS, type Starts } from '../../model/shortened-retention.ts';
-import type { Topic } from '../../model/topic.ts';
-import { applyDefaults, effectiveDefaults } from '../../model/topic-defaults.ts';
-import { type RetentionUndo, undoEntry } from '../../model/undo.ts';
+import { afterChange, RETENTION_SETTINGS, type Starts } from '../../model/operations/shortened-retention.ts';
+import { type RetentionUndo, undoEntry } from '../../model/operations/undo.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { applyDefaults, effectiveDefaults } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
 import type { TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';

@@ -1,12 +1,12 @@
 /** Decides which topics keep their records when their retention is shortened. */
 
-import { eraseWithinMsOf } from '../../model/erasure.ts';
 import type { Documents } from '../../model/metadata/documents.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { afterChange, afterUndo, shortens } from '../../model/shortened-retention.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
-import { applyDefaults } from '../../model/topic-defaults.ts';
-import { undoEntries } from '../../model/undo.ts';
+import { afterChange, afterUndo, shortens } from '../../model/operations/shortened-retention.ts';
+import { undoEntries } from '../../model/operations/undo.ts';
+import { eraseWithinMsOf } from '../../model/topics/erasure.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { applyDefaults } from '../../model/topics/topic-defaults.ts';
 import type { CatalogRecord } from './record.ts';
 
 export type DefaultsRecord = Extract<CatalogRecord, { readonly type: 'defaults' }>;

@@ -1,5 +1,5 @@
 /** Deletes the documents that describe a topic together with the topic, or when an undo can no longer bring it back. */
-import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../model/rocketmq.ts';
+import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../model/rocketmq/options.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 

@@ -9,15 +9,15 @@
  * deletes it and gives the kept topic the name. That change is refused unless the same freeze still holds, and a freeze
  * that nobody finishes ends after 10 s.
  */
-import type { Allowance } from '../../model/access.ts';
-import { eraseWithinMsOf } from '../../model/erasure.ts';
+import type { Allowance } from '../../model/access/access.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
-import { nextVersion, startingAt } from '../../model/mapping-starts.ts';
 import { writeRefusal } from '../../model/mirror/link.ts';
-import { descendsFrom } from '../../model/restored-topics.ts';
-import type { Absorbed, Topic } from '../../model/topic.ts';
-import { type UndoEntry, undoEntries, undoEntry } from '../../model/undo.ts';
+import { descendsFrom } from '../../model/operations/restored-topics.ts';
+import { type UndoEntry, undoEntries, undoEntry } from '../../model/operations/undo.ts';
+import { eraseWithinMsOf } from '../../model/topics/erasure.ts';
+import { nextVersion, startingAt } from '../../model/topics/mapping-starts.ts';
+import type { Absorbed, Topic } from '../../model/topics/topic.ts';
 import { checkAppChange } from './apps.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogDecision, checkReturn } from './decide.ts';

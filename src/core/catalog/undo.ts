@@ -1,5 +1,5 @@
 /** Decides the catalog records that store and give up the entries of what can be undone. */
-import { appendTo } from '../../model/collections.ts';
+import { appendTo } from '../../base/collections.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { MIB } from '../../model/limits.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
@@ -11,7 +11,7 @@ import {
   type UndoEntry,
   undoEntries,
   undoEntry,
-} from '../../model/undo.ts';
+} from '../../model/operations/undo.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 

@@ -1,12 +1,13 @@
 /** Validates a single message against its topic and chooses its partition. */
-import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
-import { recordBytesMax } from '../../model/batch-builder.ts';
+
 import { type Fault, fault } from '../../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
-import { partitionOfKey } from '../../model/key-hash.ts';
 import type { NewMessage } from '../../model/message.ts';
-import { isOrdered } from '../../model/ordered-topics.ts';
-import { isCompacted, type Topic } from '../../model/topic.ts';
+import { isOrdered } from '../../model/topics/ordered-topics.ts';
+import { isCompacted, type Topic } from '../../model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../records/batch.ts';
+import { recordBytesMax } from '../../records/batch-builder.ts';
+import { partitionOfKey } from '../../records/key-hash.ts';
 import { needsSequencer, topicSequenceBytesMax } from './order.ts';
 
 export interface Admitted {

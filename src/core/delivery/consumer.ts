@@ -1,9 +1,9 @@
 /** What a queue needs to know about its consumers and about a newly routed message. */
 
+import type { RecordOrigin } from '../../model/components/plugins.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { StoredMessage } from '../../model/message.ts';
-import type { RecordOrigin } from '../../model/plugins.ts';
-import type { Delivery } from '../../model/queue.ts';
+import type { Delivery } from '../../model/queues/queue.ts';
 
 /** The queue subtracts each delivery, and delivers while both numbers are positive. */
 export interface Credit {

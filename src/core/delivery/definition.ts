@@ -1,13 +1,13 @@
 /** Decides changes to the definition of a named queue. */
 
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { jobQueueNameProblem } from '../../model/job.ts';
-import { keepSettingIn } from '../../model/kept-jobs.ts';
-import { deadLetterTopicOf, nativeSettings, needsIndex, type QueueDefinition } from '../../model/named-queue.ts';
-import { protectedQueue } from '../../model/protection.ts';
-import { QUEUE_DEFAULTS, type QueueSettings, wholeQueueSettingIn } from '../../model/queue.ts';
-import { queueLosses } from '../../model/queue-losses.ts';
-import { mergeQueueSettings } from '../../model/queue-settings.ts';
+import { protectedQueue } from '../../model/operations/protection.ts';
+import { jobQueueNameProblem } from '../../model/queues/job.ts';
+import { keepSettingIn } from '../../model/queues/kept-jobs.ts';
+import { deadLetterTopicOf, nativeSettings, needsIndex, type QueueDefinition } from '../../model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings, wholeQueueSettingIn } from '../../model/queues/queue.ts';
+import { queueLosses } from '../../model/queues/queue-losses.ts';
+import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
 
 export interface DefinitionChange extends Partial<Pick<QueueDefinition, 'settings' | 'share'>> {
   readonly create?: 'native' | 'share';

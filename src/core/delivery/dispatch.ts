@@ -1,13 +1,13 @@
 /** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
 
-import { assert } from '../../model/assert.ts';
+import { assert } from '../../base/assert.ts';
 import type { PartitionId } from '../../model/ids.ts';
-import { DEFAULT_JOB_NAME, JOB } from '../../model/job.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../model/message.ts';
-import { headerBytes } from '../../model/properties.ts';
-import type { Delivery } from '../../model/queue.ts';
-import type { Unreadable } from '../../model/values/cursor.ts';
+import { DEFAULT_JOB_NAME, JOB } from '../../model/queues/job.ts';
+import type { Delivery } from '../../model/queues/queue.ts';
+import { headerBytes } from '../../records/properties.ts';
+import type { Unreadable } from '../../records/values/cursor.ts';
 import { LANE_POSITIONS } from './backlog.ts';
 import type { Consumer } from './consumer.ts';
 import { laneOfShelf } from './deferred.ts';

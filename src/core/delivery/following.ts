@@ -2,7 +2,7 @@
  * What a coordinator needs to follow a topic from an earlier record than the next one. It is stored in optional fields
  * of the `followed` and `unfollowed` records.
  */
-import type { Principal } from '../../model/access.ts';
+import type { Principal } from '../../model/access/access.ts';
 import type { PartitionId, TopicId } from '../../model/ids.ts';
 
 /** The subscriber of a topic: a native queue's id, or an extension's name. */

@@ -4,7 +4,7 @@
  * was. A page that also has entries of other topics is divided once it is loaded.
  */
 import type { PartitionId, TopicId } from '../../model/ids.ts';
-import { RELOCATION_LOG } from '../../model/queue.ts';
+import { RELOCATION_LOG } from '../../model/queues/queue.ts';
 import { laneOf } from './backlog.ts';
 import { deferredKindOf } from './deferred.ts';
 import { Block, packEntries } from './index/block.ts';

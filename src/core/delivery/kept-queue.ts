@@ -8,7 +8,7 @@
  * is too large to be written atomically can repeat messages, but not lose them.
  */
 import type { PartitionId } from '../../model/ids.ts';
-import { RELOCATION_LOG } from '../../model/queue.ts';
+import { RELOCATION_LOG } from '../../model/queues/queue.ts';
 import { laneOf, type PartitionBacklog } from './backlog.ts';
 import { DEFERRED_START, DUE_SHELF, deferredKindOf, followerShelf, numberOfShelf } from './deferred.ts';
 import { packEntries, shiftEntries } from './index/block.ts';

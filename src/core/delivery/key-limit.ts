@@ -5,7 +5,7 @@
  * Blocked messages go to a shelf for their key and priority, and return from there as the key's leases end. They are
  * delivered before the backlog of the same priority.
  */
-import type { QueueSettings } from '../../model/queue.ts';
+import type { QueueSettings } from '../../model/queues/queue.ts';
 import { type Backlog, laneOf } from './backlog.ts';
 import type { IndexEntry } from './index/entry.ts';
 import type { QueueIndex } from './index/queue-index.ts';

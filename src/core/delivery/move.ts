@@ -2,9 +2,10 @@
  * The logged state of exactly-once moves. A message is queued atomically with the change that gives it up. Once
  * `moveStarted` is committed, a batch's records and sequence are fixed, so the target recognizes a resend by any leader.
  */
-import { SEQUENCE_MAX } from '../../model/batch.ts';
+
 import type { PartitionId } from '../../model/ids.ts';
 import { contentBytes, type MessageContent, type RecordLocation } from '../../model/message.ts';
+import { SEQUENCE_MAX } from '../../records/batch.ts';
 
 export interface MovedMessage extends MessageContent {
   readonly timestamp: number;

@@ -15,10 +15,10 @@
 import { id, type PartitionId, type PartitionIndex } from '../../model/ids.ts';
 import type { StoredMessage, TopicSequence } from '../../model/message.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
-import { isOrdered } from '../../model/ordered-topics.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import type { Topic } from '../../model/topic.ts';
-import { VarintReader, writeVarint } from '../../model/varint.ts';
+import { isOrdered } from '../../model/topics/ordered-topics.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import type { RecordHeader } from '../../records/record.ts';
+import { VarintReader, writeVarint } from '../../records/varint.ts';
 
 /** The last header of a batch's first record, with the fields of a TopicSequence as varints. Its name is stored. */
 const TOPIC_SEQUENCE_HEADER = 'callboard.ticket';

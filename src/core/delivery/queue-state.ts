@@ -1,13 +1,13 @@
 /** The queues, bindings and routing offsets of one coordinator, and the records that store them. */
 
-import type { Principal } from '../../model/access.ts';
-import { assert } from '../../model/assert.ts';
-import type { HeapBudget } from '../../model/heap-account.ts';
+import { assert } from '../../base/assert.ts';
+import type { Principal } from '../../model/access/access.ts';
+import type { HeapBudget } from '../../model/budgets/heap-account.ts';
+import { Usage } from '../../model/budgets/usage.ts';
 import type { PartitionId, TopicId } from '../../model/ids.ts';
-import { isPopQueue } from '../../model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
-import { overriddenSettings } from '../../model/queue-settings.ts';
-import { Usage } from '../../model/usage.ts';
+import { isPopQueue } from '../../model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueRef, type QueueSettings, RELOCATION_LOG } from '../../model/queues/queue.ts';
+import { overriddenSettings } from '../../model/queues/queue-settings.ts';
 import { IndexedBacklog, PartitionBacklog } from './backlog.ts';
 import { Duplicates, type DuplicatesChange } from './duplicates.ts';
 import { type Follower, Following, type FollowRecord, isQueueId } from './following.ts';

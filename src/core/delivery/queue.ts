@@ -1,13 +1,12 @@
 /** One queue's rules for admitting, settling, retrying and expiring messages. dispatch.ts hands them to consumers. */
 
-import type { Principal } from '../../model/access.ts';
-import { assert } from '../../model/assert.ts';
-import { LEASE_ENDED, withAttempt } from '../../model/attempt-history.ts';
+import { assert } from '../../base/assert.ts';
+import type { Principal } from '../../model/access/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
-import { JOB, JOB_ATTEMPTS_MAX } from '../../model/job.ts';
 import type { StoredMessage } from '../../model/message.ts';
-import { expiryDateOf, headerNumber, PROPERTY } from '../../model/properties.ts';
+import { LEASE_ENDED, withAttempt } from '../../model/queues/attempt-history.ts';
+import { JOB, JOB_ATTEMPTS_MAX } from '../../model/queues/job.ts';
 import type {
   DeadLetterReason,
   QueueRef,
@@ -15,8 +14,9 @@ import type {
   QueueSettings,
   QueueTotals,
   Settlement,
-} from '../../model/queue.ts';
-import { retryDelayMs } from '../../model/queue-settings.ts';
+} from '../../model/queues/queue.ts';
+import { retryDelayMs } from '../../model/queues/queue-settings.ts';
+import { expiryDateOf, headerNumber, PROPERTY } from '../../records/properties.ts';
 import { type Backlog, type IndexedBacklog, laneOf, URGENT_LANE } from './backlog.ts';
 import type { Consumer, Enqueued, EnqueueOptions, QueueTraits } from './consumer.ts';
 import { DEFERRED_START, type DeferredEntry, deferredKindOf, followerShelf, timedShelf, untried } from './deferred.ts';

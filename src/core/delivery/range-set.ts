@@ -1,5 +1,5 @@
 /** A set of offsets as ascending, disjoint ranges. A partition queue keeps the messages that an undo has returned in one. */
-import { partitionPoint } from '../../model/collections.ts';
+import { partitionPoint } from '../../base/collections.ts';
 
 export type Range = [first: number, last: number];
 

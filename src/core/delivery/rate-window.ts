@@ -2,7 +2,7 @@
  * The recent deliveries of a queue with `rateMax`. Those of one slice of the window count as if they had all happened
  * with the last, which bounds the state and can only delay a delivery.
  */
-import type { QueueSettings } from '../../model/queue.ts';
+import type { QueueSettings } from '../../model/queues/queue.ts';
 
 /** Part of the storage format. The times are Unix ms, and ascend. */
 export type RateSlices = readonly (readonly [at: number, deliveries: number])[];

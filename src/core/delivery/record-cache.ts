@@ -6,12 +6,12 @@
  * Large records leave early wherever they were read, because reading one again costs little more than a copy.
  */
 
-import type { HeapBudget } from '../../model/heap-account.ts';
+import type { HeapBudget } from '../../model/budgets/heap-account.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import type { StoredMessage, TopicSequence } from '../../model/message.ts';
-import { isPayload } from '../../model/payload.ts';
-import { QUEUE_PARTITIONS } from '../../model/queue.ts';
+import { QUEUE_PARTITIONS } from '../../model/queues/queue.ts';
+import { isPayload } from '../../records/payload.ts';
 
 /** A larger cache would mostly hold delivered messages and slow down garbage collection. */
 const BYTES_MAX = 16 * MIB;

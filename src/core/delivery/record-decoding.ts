@@ -1,5 +1,10 @@
 /** Turns a read_committed read into messages, and defines the records of the relocation log. */
-import { type AppendRun, appendTimeOf } from '../../model/append-runs.ts';
+
+import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
+import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
+import type { MessageContent, StoredMessage, TopicSequence } from '../../model/message.ts';
+import { RELOCATION_LOG } from '../../model/queues/queue.ts';
+import { type AppendRun, appendTimeOf } from '../../records/append-runs.ts';
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
@@ -12,15 +17,11 @@ import {
   readBatchBytes,
   readNextOffset,
   readProducerId,
-} from '../../model/batch.ts';
-import { isControl, isTransactional } from '../../model/control.ts';
-import { id, type Offset, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
-import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
-import type { MessageContent, StoredMessage, TopicSequence } from '../../model/message.ts';
-import { copyOf, isPayload } from '../../model/payload.ts';
-import { headerText, textHeader } from '../../model/properties.ts';
-import { RELOCATION_LOG } from '../../model/queue.ts';
-import { type Decompress, type RecordHeader, Records } from '../../model/record.ts';
+} from '../../records/batch.ts';
+import { isControl, isTransactional } from '../../records/control.ts';
+import { copyOf, isPayload } from '../../records/payload.ts';
+import { headerText, textHeader } from '../../records/properties.ts';
+import { type Decompress, type RecordHeader, Records } from '../../records/record.ts';
 import { topicSequenceOf } from './order.ts';
 import type { Decoded } from './record-cache.ts';
 

@@ -7,13 +7,13 @@
  * Selections are never stored, but they travel between nodes of different releases. Each record is a byte of flags, the
  * distance from the previous offset, the timestamp, and the fields that differ from those of the previous record.
  */
-import { assert } from '../../model/assert.ts';
+import { assert } from '../../base/assert.ts';
+import { utf8Bytes, writeUtf8 } from '../../base/text.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { contentBytes, producerOf, type StoredMessage, type TopicSequence } from '../../model/message.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
-import { VarintReader, writeVarint } from '../../model/varint.ts';
+import type { RecordHeader } from '../../records/record.ts';
+import { VarintReader, writeVarint } from '../../records/varint.ts';
 import type { Decoded } from './record-cache.ts';
 import {
   DECODED_BYTES_MAX,

@@ -6,7 +6,7 @@
  * time, and gets no other until it has settled the suspect or that time has passed. The parts of a named queue do not know of
  * each other's leases, so `actors/requests/suspects.ts` asks the other parts to {@link makeWay}.
  */
-import type { RecordOrigin } from '../../model/plugins.ts';
+import type { RecordOrigin } from '../../model/components/plugins.ts';
 import type { Consumer } from './consumer.ts';
 import type { Queue } from './queue.ts';
 import { type LeasedSuspect, postponedLeases, type Slot } from './window.ts';

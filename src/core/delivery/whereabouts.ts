@@ -3,8 +3,8 @@
  * what the queue's totals rule out.
  */
 import type { PartitionId } from '../../model/ids.ts';
-import { type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
-import { oneOfStates, type TraceState, type Whereabouts } from '../../model/trace.ts';
+import { type QueueSettings, RELOCATION_LOG } from '../../model/queues/queue.ts';
+import { oneOfStates, type TraceState, type Whereabouts } from '../../model/queues/trace.ts';
 import type { Enqueued } from './consumer.ts';
 import { deferredKindOf } from './deferred.ts';
 import type { IndexEntry, LogUsage } from './index/entry.ts';

@@ -1,8 +1,8 @@
 /** The delivery window of a queue, and the records that store it. */
 
-import { assert } from '../../model/assert.ts';
-import type { RecordOrigin } from '../../model/plugins.ts';
-import { type DeadLetterReason, type QueueSettings, RELOCATION_LOG } from '../../model/queue.ts';
+import { assert } from '../../base/assert.ts';
+import type { RecordOrigin } from '../../model/components/plugins.ts';
+import { type DeadLetterReason, type QueueSettings, RELOCATION_LOG } from '../../model/queues/queue.ts';
 import { type Backlog, type EntrySink, LANE_POSITIONS, laneOf, type PartitionBacklog } from './backlog.ts';
 import {
   DEFERRED_START,

@@ -2,7 +2,7 @@
  * An in-memory {@link StaleConnectionGuard} per member. A heartbeat delayed on an abandoned connection could otherwise
  * release partitions that the member has since been assigned.
  */
-import { type Connection, StaleConnectionGuard } from '../../model/stale-connection-guard.ts';
+import { type Connection, StaleConnectionGuard } from '../../model/groups/stale-connection-guard.ts';
 import type { Member } from './group.ts';
 
 export class MemberConnectionGuards {

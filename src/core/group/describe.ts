@@ -1,6 +1,6 @@
 /** Builds group listings and descriptions: state, members, committed offsets and lag. */
 
-import type { GroupState, GroupSummary, Lag, MemberReport } from '../../model/group.ts';
+import type { GroupState, GroupSummary, Lag, MemberReport } from '../../model/groups/group.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import type { ClassicGroup } from './classic/classic-group.ts';
 import { resolvePartitions } from './classic/conversion.ts';

@@ -1,5 +1,5 @@
 /** The persisted state of a classic group: its last completed generation. */
-import { assert } from '../../model/assert.ts';
+import { assert } from '../../base/assert.ts';
 import type { GroupRecord } from './record.ts';
 
 type Assigned = Extract<GroupRecord, { readonly type: 'assigned' }>;

@@ -2,9 +2,10 @@
  * The state of one group: members, current and target assignments, and committed offsets. Persisted state changes only
  * through `apply`, which asserts that no partition has two owners.
  */
-import type { Principal } from '../../model/access.ts';
-import { assert, unreachable } from '../../model/assert.ts';
-import type { GroupKind } from '../../model/group.ts';
+
+import { assert, unreachable } from '../../base/assert.ts';
+import type { Principal } from '../../model/access/access.ts';
+import type { GroupKind } from '../../model/groups/group.ts';
 import type { Offset, TopicId } from '../../model/ids.ts';
 import { Generation } from './generation.ts';
 import { offsetBytes, PendingOffsets } from './offsets/pending.ts';

@@ -1,7 +1,10 @@
 /** A coordinator's groups, whose persisted state changes only through `apply`, and its index of existing topics. */
 
-import type { Allowance, Principal } from '../../model/access.ts';
-import { Creators } from '../../model/creators.ts';
+import type { Allowance, Principal } from '../../model/access/access.ts';
+import { Creators } from '../../model/budgets/creators.ts';
+import { HeapBudget } from '../../model/budgets/heap-account.ts';
+import { HeapCharge } from '../../model/budgets/heap-charge.ts';
+import { Usage } from '../../model/budgets/usage.ts';
 import { type Fault, type FaultCode, fault, ok, type Result } from '../../model/faults.ts';
 import {
   GROUP_BOUNDS,
@@ -9,16 +12,13 @@ import {
   type GroupSettings,
   type GroupTimes,
   timesInForce,
-} from '../../model/group-settings.ts';
-import { HeapBudget } from '../../model/heap-account.ts';
-import { HeapCharge } from '../../model/heap-charge.ts';
+} from '../../model/groups/group-settings.ts';
 import type { TopicId } from '../../model/ids.ts';
 import {
   GROUP_BYTES_PER_COORDINATOR_MAX,
   GROUPS_PER_COORDINATOR_MAX,
   PATTERNS_PER_GROUP_MAX,
 } from '../../model/limits.ts';
-import { Usage } from '../../model/usage.ts';
 import { ClassicGroups } from './classic/classic-groups.ts';
 import { Group } from './group.ts';
 import { PATTERN_TOO_COSTLY, Pattern } from './pattern.ts';

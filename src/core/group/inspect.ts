@@ -1,5 +1,5 @@
 /** Builds the member details for Kafka's DescribeGroups and ConsumerGroupDescribe. */
-import type { ClassicReport, ConsumerReport, InspectedMember, InspectedPartitions } from '../../model/group.ts';
+import type { ClassicReport, ConsumerReport, InspectedMember, InspectedPartitions } from '../../model/groups/group.ts';
 import type { ClassicGroup } from './classic/classic-group.ts';
 import { NO_BYTES } from './classic/member.ts';
 import { stateOf } from './describe.ts';

@@ -1,6 +1,6 @@
 /** Encodes a topic partition as one number for cheap sets, and converts such sets to their wire and log forms. */
-import { assert } from '../../model/assert.ts';
-import type { TopicPartitions } from '../../model/group.ts';
+import { assert } from '../../base/assert.ts';
+import type { TopicPartitions } from '../../model/groups/group.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 

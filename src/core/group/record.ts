@@ -3,9 +3,9 @@
  * neither validation nor a clock.
  */
 
-import type { Principal } from '../../model/access.ts';
-import type { GroupKind, NamedPartitions } from '../../model/group.ts';
-import type { GroupSettings } from '../../model/group-settings.ts';
+import type { Principal } from '../../model/access/access.ts';
+import type { GroupKind, NamedPartitions } from '../../model/groups/group.ts';
+import type { GroupSettings } from '../../model/groups/group-settings.ts';
 import type { TopicId } from '../../model/ids.ts';
 import type { PackedPartitions } from './partition-sets.ts';
 

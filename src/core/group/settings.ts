@@ -1,5 +1,5 @@
 /** Validates changes to per-group settings. The group does not have to exist. */
-import type { Allowance } from '../../model/access.ts';
+import type { Allowance } from '../../model/access/access.ts';
 import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
 import {
   changed,
@@ -8,7 +8,7 @@ import {
   type GroupSettings,
   type GroupSettingsChange,
   timesInForce,
-} from '../../model/group-settings.ts';
+} from '../../model/groups/group-settings.ts';
 import { GROUP_SETTINGS_PER_COORDINATOR_MAX } from '../../model/limits.ts';
 import type { Groups } from './groups.ts';
 import type { GroupRecord } from './record.ts';

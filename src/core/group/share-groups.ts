@@ -3,10 +3,10 @@
  * assignments keep members apart. Membership therefore needs no log: after a failover the members simply rejoin.
  */
 import { failed, ok, type Result } from '../../model/faults.ts';
-import type { InspectedPartitions } from '../../model/group.ts';
+import type { InspectedPartitions } from '../../model/groups/group.ts';
+import type { ShareGroupReport, ShareHeartbeat, ShareMember } from '../../model/groups/share-group.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { GROUP_MEMBERS_MAX, MIB } from '../../model/limits.ts';
-import type { ShareGroupReport, ShareHeartbeat, ShareMember } from '../../model/share-group.ts';
 import { type ClientInfo, JOIN, LEAVE } from './consumer/heartbeat.ts';
 import { topicsBytes } from './group.ts';
 import type { Groups, Topics } from './groups.ts';

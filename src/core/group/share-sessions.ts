@@ -4,12 +4,12 @@
  * last fetched with it is open, and afterwards for as long as there is room.
  */
 
-import type { Allowance } from '../../model/access.ts';
+import type { Allowance } from '../../model/access/access.ts';
+import { HeapBudget } from '../../model/budgets/heap-account.ts';
+import { HeapCharge } from '../../model/budgets/heap-charge.ts';
 import type { Fault } from '../../model/faults.ts';
-import { HeapBudget } from '../../model/heap-account.ts';
-import { HeapCharge } from '../../model/heap-charge.ts';
+import { CLOSE_SESSION, OPEN_SESSION, type SessionOutcome, type SessionStep } from '../../model/groups/share-group.ts';
 import { PARTITIONS_PER_REQUEST_MAX } from '../../model/limits.ts';
-import { CLOSE_SESSION, OPEN_SESSION, type SessionOutcome, type SessionStep } from '../../model/share-group.ts';
 
 type TopicPartition = SessionStep['add'][number];
 

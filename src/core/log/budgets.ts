@@ -1,6 +1,6 @@
 /** Limits on memory that the partitions of a shard share. */
 import { MIB } from '../../model/limits.ts';
-import type { TopicSettings } from '../../model/topic.ts';
+import type { TopicSettings } from '../../model/topics/topic.ts';
 
 /** Tracks each partition's use of a resource and the shard's total. Subclasses add the limit. */
 export class SharedUsage {

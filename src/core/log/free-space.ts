@@ -2,9 +2,7 @@
  * Decides what a nearly full disk still stores. Clients' new records are refused. Consuming needs writes too, so state
  * logs and transaction markers always pass, and the messages that queues move get about half of the remaining space.
  */
-import { readProducerId } from '../../model/batch.ts';
-import { brokerProducerId } from '../../model/broker-producer.ts';
-import { isControl } from '../../model/control.ts';
+
 import { type Fault, fault } from '../../model/faults.ts';
 import { holdsPayloads, id, type NodeId, type PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
@@ -12,8 +10,11 @@ import { writeQuorum } from '../../model/metadata/cluster.ts';
 import { isUsable } from '../../model/metadata/health.ts';
 import { isAlive } from '../../model/metadata/replicas.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../model/queue.ts';
-import type { Topic } from '../../model/topic.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../model/queues/queue.ts';
+import { brokerProducerId } from '../../model/topics/broker-producer.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { readProducerId } from '../../records/batch.ts';
+import { isControl } from '../../records/control.ts';
 import type { PartitionLog } from './partition/partition-log.ts';
 
 /** Each restart of a full node halves the remaining space again, but never below this. */

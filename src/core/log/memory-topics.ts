@@ -1,7 +1,7 @@
 /** Shares the memory for the records of a shard's in-memory topics among the users who own those topics. */
-import type { Allowance } from '../../model/access.ts';
+import type { Allowance } from '../../model/access/access.ts';
+import { Usage } from '../../model/budgets/usage.ts';
 import type { Fault } from '../../model/faults.ts';
-import { Usage } from '../../model/usage.ts';
 
 /** What one log has taken. */
 export interface MemoryClaim {

@@ -1,10 +1,10 @@
 /** Charges a shard's partitions to its heap account, and to the shares of the users who own them. */
-import type { Allowance } from '../../model/access.ts';
+import type { Allowance } from '../../model/access/access.ts';
+import { HeapBudget } from '../../model/budgets/heap-account.ts';
+import { Usage } from '../../model/budgets/usage.ts';
 import type { Fault } from '../../model/faults.ts';
-import { HeapBudget } from '../../model/heap-account.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
-import { Usage } from '../../model/usage.ts';
 import { type MemoryClaim, MemoryTopics } from './memory-topics.ts';
 
 /** An open partition with one producer, measured at 13 KiB. */

@@ -4,6 +4,9 @@
  * never has an open or aborted transaction.
  */
 
+import { writeInt16, writeInt32 } from '../../base/bytes.ts';
+import type { Crc32c } from '../../base/crc.ts';
+import { id } from '../../model/ids.ts';
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
@@ -26,14 +29,11 @@ import {
   readRecordCount,
   stampBatch,
   TRANSACTIONAL_FLAG,
-} from '../../model/batch.ts';
-import { BatchBuilder } from '../../model/batch-builder.ts';
-import { RANGE_OFFSETS_MAX } from '../../model/batch-range.ts';
-import { writeInt16, writeInt32 } from '../../model/bytes.ts';
-import { isControl, isTransactional } from '../../model/control.ts';
-import type { Crc32c } from '../../model/crc.ts';
-import { id } from '../../model/ids.ts';
-import { Records } from '../../model/record.ts';
+} from '../../records/batch.ts';
+import { BatchBuilder } from '../../records/batch-builder.ts';
+import { RANGE_OFFSETS_MAX } from '../../records/batch-range.ts';
+import { isControl, isTransactional } from '../../records/control.ts';
+import { Records } from '../../records/record.ts';
 
 export interface CopyLimits {
   /** The offset that was fetched. */

@@ -1,9 +1,10 @@
 /** Reduces batches to what a comparison of two logs needs. */
-import { batchesIn, readBaseOffset, readCrc, readNextOffset, readRecordCount } from '../../model/batch.ts';
-import type { Crc32c } from '../../model/crc.ts';
-import { murmur2 } from '../../model/key-hash.ts';
+
+import type { Crc32c } from '../../base/crc.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
-import { type Decompress, openRecords, type Records } from '../../model/record.ts';
+import { batchesIn, readBaseOffset, readCrc, readNextOffset, readRecordCount } from '../../records/batch.ts';
+import { murmur2 } from '../../records/key-hash.ts';
+import { type Decompress, openRecords, type Records } from '../../records/record.ts';
 
 /** A batch, or one record of a compacted topic. */
 export interface Digest {

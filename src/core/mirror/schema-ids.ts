@@ -1,8 +1,9 @@
 /** Finds the schema ids that records start with, as Confluent's serializers write them. Runs in a pool thread. */
-import { batchesIn, hasValidCrc } from '../../model/batch.ts';
-import type { Crc32c } from '../../model/crc.ts';
+
+import type { Crc32c } from '../../base/crc.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
-import { type Decompress, openRecords } from '../../model/record.ts';
+import { batchesIn, hasValidCrc } from '../../records/batch.ts';
+import { type Decompress, openRecords } from '../../records/record.ts';
 
 export interface SchemaIdSearch {
   /** Each has batches as a fetch returns them, so the last one may be cut short. */

@@ -8,8 +8,8 @@
  *
  * A node that has lost part of this file continues under a new identity, which `metadata.id` holds as one such record.
  */
-import { readUint32, writeInt32 } from '../../model/bytes.ts';
-import type { Crc32c } from '../../model/crc.ts';
+import { readUint32, writeInt32 } from '../../base/bytes.ts';
+import type { Crc32c } from '../../base/crc.ts';
 import { BLOCK_BYTES } from '../../model/limits.ts';
 import type { RaftWrite } from './messages.ts';
 

@@ -1,5 +1,5 @@
 /** Raft without I/O, with pre-vote, check-quorum, learners, single-server membership changes and leadership transfer. */
-import { assert, unreachable } from '../../model/assert.ts';
+import { assert, unreachable } from '../../base/assert.ts';
 import { KIB } from '../../model/limits.ts';
 import { isOtherNonce, termStartAt } from './history.ts';
 import { RaftLog } from './log.ts';

@@ -1,5 +1,5 @@
 /** A follower or learner during one epoch: answers the leader and acknowledges what it has stored. */
-import { assert } from '../../model/assert.ts';
+import { assert } from '../../base/assert.ts';
 import type { Epoch, NodeId } from '../../model/ids.ts';
 import {
   type Acknowledgement,

@@ -1,8 +1,8 @@
 /** A partition's leader during one epoch: recovers the log from a quorum (R2, R3), then replicates and commits it (R4). */
-import { assert } from '../../model/assert.ts';
-import { commonPrefix, lastEpoch } from '../../model/epoch-history.ts';
+import { assert } from '../../base/assert.ts';
 import type { Epoch, NodeId } from '../../model/ids.ts';
 import type { PartitionPlacement } from '../../model/metadata/cluster.ts';
+import { commonPrefix, lastEpoch } from '../../model/topics/epoch-history.ts';
 import { Progress, RETRY_TICKS, silenceOf } from './progress.ts';
 import {
   type LogPosition,

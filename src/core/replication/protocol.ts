@@ -2,9 +2,10 @@
  * The messages between the replicas of a partition, and the ports through which the state machines reach their log and
  * their peers. R1 to R10 are the rules in docs/contributing/replication.md. Any message may be lost, repeated or delayed.
  */
-import type { EpochSpan } from '../../model/epoch-history.ts';
+
 import type { Epoch, NodeId, Offset } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
+import type { EpochSpan } from '../../model/topics/epoch-history.ts';
 
 /** Size of one replicated range, unless its first batch is larger. */
 export const RANGE_BYTES_MAX = 256 * KIB;

@@ -1,4 +1,8 @@
 /** Turns a replicated range into batches that cover every offset, so that a copy of a compacted log has no gaps. */
+
+import { writeInt32, writeInt64 } from '../../base/bytes.ts';
+import type { Crc32c } from '../../base/crc.ts';
+import type { Epoch, Offset, ProducerEpoch, ProducerId } from '../../model/ids.ts';
 import {
   BATCH_HEADER_BYTES,
   BATCH_MAGIC,
@@ -8,10 +12,7 @@ import {
   readNextOffset,
   stampBatch,
   stampProducer,
-} from '../../model/batch.ts';
-import { writeInt32, writeInt64 } from '../../model/bytes.ts';
-import type { Crc32c } from '../../model/crc.ts';
-import type { Epoch, Offset, ProducerEpoch, ProducerId } from '../../model/ids.ts';
+} from '../../records/batch.ts';
 import type { Range } from './protocol.ts';
 
 /** A batch's last offset delta is a 32-bit integer. */

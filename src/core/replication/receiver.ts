@@ -1,6 +1,7 @@
 /** R5: copies one other replica's log within one epoch. Followers use it, and so does a recovering leader. */
-import { endOfEpoch, epochAt } from '../../model/epoch-history.ts';
+
 import type { Offset } from '../../model/ids.ts';
+import { endOfEpoch, epochAt } from '../../model/topics/epoch-history.ts';
 import type { ReplicaStore, Replicate, Reset } from './protocol.ts';
 import { cursorOf, mustStartOver } from './transfer.ts';
 

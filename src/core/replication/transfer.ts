@@ -1,6 +1,7 @@
 /** Builds the message that continues another replica's log. Leaders use it, and so does the source of a recovery. */
-import { commonPrefix, endOfEpoch, epochAt, lastEpoch } from '../../model/epoch-history.ts';
+
 import type { Epoch, Offset } from '../../model/ids.ts';
+import { commonPrefix, endOfEpoch, epochAt, lastEpoch } from '../../model/topics/epoch-history.ts';
 import {
   type Batches,
   type LogPosition,

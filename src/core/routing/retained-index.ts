@@ -3,10 +3,10 @@
  * packed into blocks, in which each is written as its difference from the previous one. An entry then takes about 20
  * bytes plus the end of its name. Only the blocks that were used last are kept as objects.
  */
-import { partitionPoint } from '../../model/collections.ts';
+import { partitionPoint } from '../../base/collections.ts';
 import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { VarintReader, writeVarint } from '../../model/varint.ts';
+import { VarintReader, writeVarint } from '../../records/varint.ts';
 
 export interface Retained {
   readonly name: string;

@@ -3,7 +3,7 @@
  * transaction is identical to one from the next, so only its connection gives it away. After a reload, all existing
  * connections are treated as possibly stale.
  */
-import { type Connection, StaleConnectionGuard } from '../../model/stale-connection-guard.ts';
+import { type Connection, StaleConnectionGuard } from '../../model/groups/stale-connection-guard.ts';
 import type { Decision, Writer } from './decide.ts';
 import type { Transaction } from './transaction.ts';
 

@@ -8,7 +8,7 @@
  * batch (see {@link join}).
  */
 
-import type { Allowance } from '../../model/access.ts';
+import type { Allowance } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import { failed } from '../../model/faults.ts';
 import {

@@ -1,5 +1,5 @@
 /** The state of one transactional id: its producer and its current transaction. Changes only through `apply`. */
-import { assert, unreachable } from '../../model/assert.ts';
+import { assert, unreachable } from '../../base/assert.ts';
 import type { PackedPartition, TransactionRecord } from './record.ts';
 
 /** In `committing` and `aborting`, the outcome is decided but markers are outstanding. */

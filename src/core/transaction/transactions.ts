@@ -1,8 +1,8 @@
 /** All transactional ids of one coordinator. State changes by `apply` alone. */
 
-import { Creators } from '../../model/creators.ts';
-import { HeapBudget } from '../../model/heap-account.ts';
-import { HeapCharge } from '../../model/heap-charge.ts';
+import { Creators } from '../../model/budgets/creators.ts';
+import { HeapBudget } from '../../model/budgets/heap-account.ts';
+import { HeapCharge } from '../../model/budgets/heap-charge.ts';
 import { TRANSACTIONS_PER_COORDINATOR_MAX } from '../../model/limits.ts';
 import type { TransactionRecord } from './record.ts';
 import { Transaction } from './transaction.ts';

@@ -1,10 +1,18 @@
 /** The metrics of apps that the metadata alone gives, so that reading them measures no partition. */
-import { APP_DOCUMENTS, APP_LIMITS, type AppLimits, appKey, appOfTopic, findApp, readAppDocument } from '../app.ts';
-import { fullKey, reachesLimit, type StoredBytes } from '../app-storage.ts';
+import {
+  APP_DOCUMENTS,
+  APP_LIMITS,
+  type AppLimits,
+  appKey,
+  appOfTopic,
+  findApp,
+  readAppDocument,
+} from '../budgets/app.ts';
+import { fullKey, reachesLimit, type StoredBytes } from '../budgets/app-storage.ts';
+import { USER_MARK } from '../budgets/quota.ts';
 import type { ShardMetadata } from '../metadata/shared-metadata.ts';
-import type { EmitMetric } from '../metrics.ts';
-import { USER_MARK } from '../quota.ts';
-import type { Topic } from '../topic.ts';
+import type { Topic } from '../topics/topic.ts';
+import type { EmitMetric } from './metrics.ts';
 
 export function appMetrics(
   emit: EmitMetric,

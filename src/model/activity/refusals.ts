@@ -1,10 +1,10 @@
 /** Counts the recent refusals on one shard, by user, protocol, topic and cause. A request that succeeds never gets here. */
-import { appOfTopic, findApp, isOutcomeTopic } from '../app.ts';
+import { appOfTopic, findApp, isOutcomeTopic } from '../budgets/app.ts';
 import type { Fault, FaultCode } from '../faults.ts';
 import type { TopicId } from '../ids.ts';
 import { KIB } from '../limits.ts';
 import type { ShardMetadata } from '../metadata/shared-metadata.ts';
-import { type EmitMetric, OTHER } from '../metrics.ts';
+import { type EmitMetric, OTHER } from './metrics.ts';
 import type { UseProtocol } from './use.ts';
 
 /** The code is that of a fault, or the name of an AMQP reply code. It is never a client's text. */

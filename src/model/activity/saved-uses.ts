@@ -2,7 +2,7 @@
  * Keeps the last uses of each topic in a metadata document, so that they outlast the node that saw them. A use is saved
  * when it is new, once an hour while it lasts, and when it has ended.
  */
-import { appendTo } from '../collections.ts';
+import { appendTo } from '../../base/collections.ts';
 import { id, type TopicId } from '../ids.ts';
 import { KIB } from '../limits.ts';
 import type { Documents, DocumentWrite, MetadataDocument } from '../metadata/documents.ts';

@@ -2,7 +2,7 @@
 import type { TopicId } from '../ids.ts';
 import { KIB } from '../limits.ts';
 import type { NewMessage, PublishOutcome } from '../message.ts';
-import { type EmitMetric, OTHER } from '../metrics.ts';
+import { type EmitMetric, OTHER } from './metrics.ts';
 import type { Cause, ShardRefusals } from './refusals.ts';
 import { namesAt, USE_PROTOCOLS, type Use, type UseProtocol, type UseRates, type UseRole } from './use.ts';
 

@@ -1,6 +1,6 @@
 /** A use is one way in which a user produces to a topic or consumes from it. */
 import type { TopicId } from '../ids.ts';
-import { OTHER } from '../metrics.ts';
+import { OTHER } from './metrics.ts';
 
 export const USE_PROTOCOLS = ['native', 'kafka', 'mqtt', 'amqp', 'rocketmq', 'http'] as const;
 export type UseProtocol = (typeof USE_PROTOCOLS)[number];

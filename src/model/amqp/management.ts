@@ -1,5 +1,5 @@
 /** What operators and tools can ask of a virtual host without an AMQP connection, and what they get back. */
-import { utf8Bytes } from '../text.ts';
+import { utf8Bytes } from '../../base/text.ts';
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 /** An AMQP field table. */

@@ -1,5 +1,5 @@
 /** The `amqpExchange` and `amqpVhost` topic settings, which decide where the messages of an exchange are stored. */
-import { utf8Bytes } from '../text.ts';
+import { utf8Bytes } from '../../base/text.ts';
 
 /** The `amqpExchange` of a virtual host's own topic. It keeps an older topic of the same name from being adopted. */
 export const VHOST_TOPIC_MARK = '$default';

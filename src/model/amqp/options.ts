@@ -1,5 +1,5 @@
 /** The `amqp.*` settings in the form that actors use. */
-import type { TopicSettings } from '../topic.ts';
+import type { TopicSettings } from '../topics/topic.ts';
 
 export interface AmqpOptions {
   /** Those of the settings. Others are created at run time. */

@@ -1,5 +1,5 @@
 /** What the admin API shows of a virtual host. */
-import type { Principal } from '../principal.ts';
+import type { Principal } from '../access/principal.ts';
 import type { Traffic } from './management.ts';
 
 export interface AmqpRows {

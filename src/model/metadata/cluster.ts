@@ -5,7 +5,7 @@
 
 import { FEATURE_LEVEL, PREVIOUS_LEVEL } from '../features.ts';
 import type { Epoch, NodeId, PartitionId } from '../ids.ts';
-import type { TopicSettings } from '../topic.ts';
+import type { TopicSettings } from '../topics/topic.ts';
 import type { Impairment } from './health.ts';
 
 export const REPLICAS_MAX = 5;

@@ -3,10 +3,10 @@
  * here. Every shard holds all of it in memory, so its size is limited.
  */
 
-import type { Allowance } from '../access.ts';
+import type { Allowance } from '../access/access.ts';
+import { Usage } from '../budgets/usage.ts';
 import { type Fault, failed, fault, ok, type Result } from '../faults.ts';
 import { KIB, MIB } from '../limits.ts';
-import { Usage } from '../usage.ts';
 
 export const DOCUMENT_CHARS_MAX = 512 * KIB;
 /** The room that the namespaces without a pool of their own share. */

@@ -1,5 +1,5 @@
 /** Checks the addresses that nodes advertise to clients. The defaults suit only a cluster on one machine. */
-import { formatHostPort, parseHostPort } from '../host-port.ts';
+import { formatHostPort, parseHostPort } from '../../base/host-port.ts';
 import type { NodeId } from '../ids.ts';
 import type { ClusterState } from './cluster.ts';
 

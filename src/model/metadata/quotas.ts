@@ -2,8 +2,9 @@
  * Client quotas, enforced with a token bucket per client and quota kind. Quotas are persisted and copied to every shard.
  * Only the catalog counts usage, in memory. The other shards remember which apps it has reported as overdrawn.
  */
+
+import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../budgets/quota.ts';
 import { type Fault, fault } from '../faults.ts';
-import { DEBT_MS_MAX, QUOTAS_MAX, type Quota, type QuotaKind, THROTTLE_MS_MAX, USER_MARK } from '../quota.ts';
 
 /** Bucket capacity, expressed as time at the client's rate. */
 const BURST_MS = 250;

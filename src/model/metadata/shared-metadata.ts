@@ -1,7 +1,7 @@
 /** The part of the metadata that actors read synchronously: the cluster state, the documents and the quotas. */
 import { type Fault, fault } from '../faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../ids.ts';
-import type { Topic } from '../topic.ts';
+import type { Topic } from '../topics/topic.ts';
 import { type ClusterRecord, ClusterState } from './cluster.ts';
 import { Documents, type DocumentsRecord } from './documents.ts';
 import type { Impairment, Outage } from './health.ts';

@@ -1,8 +1,9 @@
 /** The metadata documents of mirrors. Their keys and members are part of the data format. */
+
+import type { Principal } from '../access/principal.ts';
 import type { TopicId } from '../ids.ts';
 import type { Documents } from '../metadata/documents.ts';
 import type { CompatibilityLevel, SubjectVersion } from '../metadata/schemas.ts';
-import type { Principal } from '../principal.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 import type { MirrorCause } from './reports.ts';
 import type { MirrorSpec } from './spec.ts';

@@ -1,5 +1,5 @@
 /** What the requests about mirrors return. Nothing here holds a secret. */
-import type { Impact } from '../impact.ts';
+import type { Impact } from '../operations/impact.ts';
 
 /** The first three stop a partition until an operator acts. The others pass once their cause does. */
 export type MirrorCause =

@@ -1,11 +1,12 @@
 /** What a user says about a mirror, its validation, and the patterns that select topics and groups. */
+
+import { parseHostPort } from '../../base/host-port.ts';
+import { isRecord, tryParseJson } from '../../base/json.ts';
+import { HIDDEN } from '../../base/printable.ts';
+import { quoteShort } from '../../base/text.ts';
 import { type Fault, failed, fault, ok, type Result } from '../faults.ts';
-import { parseHostPort } from '../host-port.ts';
-import { isRecord, tryParseJson } from '../json.ts';
 import { KIB, NAME_CHARS_MAX } from '../limits.ts';
-import { HIDDEN } from '../printable.ts';
-import { quoteShort } from '../text.ts';
-import { isInternal } from '../topic.ts';
+import { isInternal } from '../topics/topic.ts';
 
 export const MIRRORS_MAX = 16;
 export const MIRROR_TOPICS_MAX = 4_000;

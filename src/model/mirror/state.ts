@@ -1,13 +1,13 @@
 /** What a mirror of another Callboard cluster copies beside the records. See docs/contributing/mirrors.md. */
 
-import { BACKUP_DOCUMENTS } from '../backup.ts';
 import { id, type PartitionId, type TopicId } from '../ids.ts';
 import { BATCH_BYTES_MAX, MIB } from '../limits.ts';
 import { type Documents, parsedDocument } from '../metadata/documents.ts';
-import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queue.ts';
-import { mirroredDocuments } from '../state-kinds.ts';
-import type { Topic } from '../topic.ts';
-import type { UndoBase } from '../undo.ts';
+import { mirroredDocuments } from '../metadata/state-kinds.ts';
+import { BACKUP_DOCUMENTS } from '../operations/backup.ts';
+import type { UndoBase } from '../operations/undo.ts';
+import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../queues/queue.ts';
+import type { Topic } from '../topics/topic.ts';
 import type { Selection } from './documents.ts';
 import { MIRROR_DOCUMENTS } from './link.ts';
 

@@ -1,8 +1,8 @@
 /** The `mqttPrefix` topic setting, which decides where the messages of an MQTT topic name are stored. */
 
+import { utf8Bytes, writeUtf8 } from '../../base/text.ts';
 import type { TopicId } from '../ids.ts';
 import { GIB } from '../limits.ts';
-import { utf8Bytes, writeUtf8 } from '../text.ts';
 import { isTopicName } from './topics.ts';
 
 /** These values mark the two topics that the broker creates, so that an older topic of the same name is not adopted. */

@@ -1,5 +1,5 @@
 /** The `mqtt.*` settings as the actors use them; src/settings/mqtt.ts describes each. */
-import type { TopicSettings } from '../topic.ts';
+import type { TopicSettings } from '../topics/topic.ts';
 import type { AutoSubscription, RewriteRule } from './rules.ts';
 
 export interface MqttOptions {

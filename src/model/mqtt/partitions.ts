@@ -1,7 +1,7 @@
 /** Which partition of the broker's MQTT topic stores a message. */
 
+import { partitionOfKey } from '../../records/key-hash.ts';
 import { id, type PartitionIndex } from '../ids.ts';
-import { partitionOfKey } from '../key-hash.ts';
 
 /** All retained messages share a partition, so that every coordinator agrees on which of two is the last. */
 export const RETAINED_PARTITION: PartitionIndex = id(0);

@@ -1,5 +1,5 @@
 /** What a queue coordinator reports about its MQTT sessions and retained messages, for `$SYS` and the admin API. */
-import type { Principal } from '../principal.ts';
+import type { Principal } from '../access/principal.ts';
 
 export interface SessionReport {
   readonly clientId: string;

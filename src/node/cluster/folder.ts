@@ -13,7 +13,7 @@ import { isFull } from '../../../runtime/disk/disk-error.ts';
 import { MARKS_PATH } from '../../core/log/format/marks.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER, parseJournalName } from '../../core/log/format/paths.ts';
 import { METADATA_LOG_PATH } from '../../core/raft/file-format.ts';
-import { type LastRun, LOST_RUN, mayHaveLostWrites } from '../../model/last-run.ts';
+import { type LastRun, LOST_RUN, mayHaveLostWrites } from '../../model/metadata/last-run.ts';
 import { recordCacheId } from '../record-cache.ts';
 
 /** The file has the cache id in its field `bootId`. Up to 0.5.0 that held the boot id, which never equals a cache id. */

@@ -6,7 +6,7 @@ import type { PeerTransport } from '../../../runtime/remote/peer-transport.ts';
 import { rateLimitedWarn } from '../../../runtime/remote/rate-limited-log.ts';
 import { RemoteRouter } from '../../../runtime/remote/remote-router.ts';
 import type { Compose } from '../../../runtime/threads/shard-host.ts';
-import { assert } from '../../model/assert.ts';
+import { assert } from '../../base/assert.ts';
 import { composeShard, type ShardPlan } from '../shard.ts';
 
 /** @param wrap lets tests inject faults into the transport. */

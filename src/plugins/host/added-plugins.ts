@@ -1,7 +1,7 @@
 /** The plugins that were added at run time. Each has a document under its name, and its file in every node's `plugin.folder`. */
 import { realpath } from 'node:fs/promises';
 import { basename, dirname, join, resolve, sep } from 'node:path';
-import type { StoredOptions } from '../../model/plugins.ts';
+import type { StoredOptions } from '../../model/components/plugins.ts';
 import { isLocalModule } from '../../settings/plugins.ts';
 import type { Manifest } from '../worker-protocol.ts';
 

@@ -3,10 +3,10 @@
 import { basename } from 'node:path';
 import type { ManageCall } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { DISABLED_PLUGINS } from '../../model/components.ts';
+import { DISABLED_PLUGINS } from '../../model/components/components.ts';
+import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/components/plugins.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
-import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';

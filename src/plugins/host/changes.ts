@@ -9,8 +9,8 @@
 import type { ManageCall, PluginChange } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
+import type { PluginStatus } from '../../model/components/plugins.ts';
 import type { NodeId } from '../../model/ids.ts';
-import type { PluginStatus } from '../../model/plugins.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { PluginList } from './plugin-list.ts';

@@ -1,7 +1,7 @@
-/** Tells the other nodes which version of each plugin's keyed actors this node has. See model/actor-code.ts. */
+/** Tells the other nodes which version of each plugin's keyed actors this node has. See model/components/actor-code.ts. */
 import type { Logger } from '../../../runtime/ports.ts';
-import { ACTOR_CODE, type ActorCode, type NodeCode } from '../../model/actor-code.ts';
-import { ADDED_PLUGINS } from '../../model/plugins.ts';
+import { ACTOR_CODE, type ActorCode, type NodeCode } from '../../model/components/actor-code.ts';
+import { ADDED_PLUGINS } from '../../model/components/plugins.ts';
 import { faultOf } from '../broker.ts';
 import type { PluginList } from './plugin-list.ts';
 

@@ -1,5 +1,5 @@
 /** Adds up what a node's plugins and connectors have consumed. The total keeps growing when one of them restarts. */
-import type { Sample } from '../../model/metrics.ts';
+import type { Sample } from '../../model/activity/metrics.ts';
 import type { Consumed, WorkerReport } from '../worker-protocol.ts';
 
 type Reporter = { readonly report: WorkerReport };

@@ -14,9 +14,9 @@ import {
   ownsTopic,
   presumeDeclaration,
   type StoredDeclaration,
-} from '../../model/components.ts';
+} from '../../model/components/components.ts';
+import { ADDED_PLUGINS, PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/components/plugins.ts';
 import type { NodeId } from '../../model/ids.ts';
-import { ADDED_PLUGINS, PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/plugins.ts';
 import { warnOfStores } from '../unused-stores.ts';
 import { askNodes } from './changes.ts';
 import type { PluginList } from './plugin-list.ts';

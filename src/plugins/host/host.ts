@@ -10,13 +10,18 @@ import type {
   Rejection,
 } from '../../../actors/plugins/contract.ts';
 import type { Logger } from '../../../runtime/ports.ts';
-import { AUTHENTICATOR_MS_MAX } from '../../model/access.ts';
+import { AUTHENTICATOR_MS_MAX } from '../../model/access/access.ts';
+import type { Sample } from '../../model/activity/metrics.ts';
+import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import {
+  matchesTopic,
+  type NamedInterceptor,
+  pluginOfInput,
+  UNVERIFIED_ORIGIN,
+} from '../../model/components/plugins.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
-import { actorTopicsOf } from '../../model/keyed-actors.ts';
-import type { Sample } from '../../model/metrics.ts';
-import { matchesTopic, type NamedInterceptor, pluginOfInput, UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
-import { textHeader } from '../../model/properties.ts';
 import { Refusal } from '../../model/refusal.ts';
+import { textHeader } from '../../records/properties.ts';
 import { isClustered } from '../../settings/cluster.ts';
 import type { Settings } from '../../settings/settings.ts';
 import type { Ask } from '../broker.ts';

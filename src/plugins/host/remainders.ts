@@ -4,8 +4,8 @@
  */
 import { createHash } from 'node:crypto';
 import type { InterceptCall, Rejection } from '../../../actors/plugins/contract.ts';
-import { readRecordCount } from '../../model/batch.ts';
 import { MIB, PRODUCER_BATCHES_KEPT } from '../../model/limits.ts';
+import { readRecordCount } from '../../records/batch.ts';
 import { contentsOf, rebuildBatch, type TimedContent } from '../worker/records.ts';
 
 const KEPT_MS = 30_000;

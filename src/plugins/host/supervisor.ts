@@ -2,10 +2,10 @@
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { Fifo } from '../../client/fifo.ts';
+import { type PluginStatus, withPluginState } from '../../model/components/plugins.ts';
+import { STALL_MS, stalledSinceOf, withStalledState } from '../../model/components/stalls.ts';
 import { failed, ok } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import { type PluginStatus, withPluginState } from '../../model/plugins.ts';
-import { STALL_MS, stalledSinceOf, withStalledState } from '../../model/stalls.ts';
 import type { ActorStatus } from '../../requests/calls/cluster.ts';
 import {
   type ChainedIntercept,

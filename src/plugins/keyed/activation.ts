@@ -8,6 +8,8 @@
  * The order of an actor's steps is: operators' changes, then alarms whose earlier messages are finished, then messages.
  * After a failure, only changes pass the failed message, unless that is the tick of a repeating alarm.
  */
+
+import { quoteShort } from '../../base/text.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { isUnrecoverable } from '../../client/jobs/unrecoverable.ts';
 import { errorText } from '../../client/queue/content.ts';
@@ -20,11 +22,10 @@ import {
   REQUEST_ID,
   REQUEST_ID_CHARS_MAX,
   replyKeyOf,
-} from '../../model/actor-requests.ts';
-import { type ActorRecord, decodeActor, STATE_BYTES_MAX } from '../../model/keyed-actors.ts';
+} from '../../model/components/actor-requests.ts';
+import { type ActorRecord, decodeActor, STATE_BYTES_MAX } from '../../model/components/keyed-actors.ts';
 import { KIB } from '../../model/limits.ts';
-import { retryDelayMs } from '../../model/queue-settings.ts';
-import { quoteShort } from '../../model/text.ts';
+import { retryDelayMs } from '../../model/queues/queue-settings.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { Stall } from '../worker-protocol.ts';
 import {

@@ -8,8 +8,8 @@
 import { setImmediate } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
+import { PARTITION_KEY, type PartitionRecord } from '../../model/components/keyed-actors.ts';
 import type { Offset } from '../../model/ids.ts';
-import { PARTITION_KEY, type PartitionRecord } from '../../model/keyed-actors.ts';
 import type { Stalls } from '../worker/consumer.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';

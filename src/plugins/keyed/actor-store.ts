@@ -3,7 +3,13 @@
  * indexes over both. The indexes change ahead of the commit, because a failed commit ends the partition's cursor.
  */
 import { setImmediate } from 'node:timers/promises';
-import { type ActorRecord, decodeActor, encodeActor, holdsActor, PARTITION_KEY } from '../../model/keyed-actors.ts';
+import {
+  type ActorRecord,
+  decodeActor,
+  encodeActor,
+  holdsActor,
+  PARTITION_KEY,
+} from '../../model/components/keyed-actors.ts';
 import type { StoreChanges, StoredValues } from '../worker/store.ts';
 import type { Alarms } from './alarms.ts';
 import { HotKeys } from './hot-keys.ts';

@@ -1,6 +1,6 @@
 /** The alarms of one actor, as functions of its record. */
 import { ReceivedMessage } from '../../client/received-message.ts';
-import { type ActorRecord, alarmsOf, type StoredAlarm } from '../../model/keyed-actors.ts';
+import { type ActorRecord, alarmsOf, type StoredAlarm } from '../../model/components/keyed-actors.ts';
 import { expect } from '../worker/definition.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';

@@ -1,6 +1,7 @@
 /** Decides which actors of a partition to wake: those whose retry is due, and those whose alarm no earlier message can move. */
+
+import type { ActorRecord } from '../../model/components/keyed-actors.ts';
 import type { PartitionId } from '../../model/ids.ts';
-import type { ActorRecord } from '../../model/keyed-actors.ts';
 import type { StoredValues } from '../worker/store.ts';
 import type { ActivationScope } from './activation.ts';
 import { firstTimeOf } from './alarm-set.ts';

@@ -2,8 +2,8 @@
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { Duration } from '../../client/options.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import type { ActorAlarm } from '../../model/keyed-actors.ts';
-import type { Backoff } from '../../model/queue.ts';
+import type { ActorAlarm } from '../../model/components/keyed-actors.ts';
+import type { Backoff } from '../../model/queues/queue.ts';
 
 export interface AlarmOptions {
   /** An actor has one alarm without a name, and up to 100 with one. A name has up to 128 characters. */

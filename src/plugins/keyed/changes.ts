@@ -1,7 +1,7 @@
 /** Applies an operator's change to an actor's record. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ActorChange } from '../../model/actor-requests.ts';
-import { type ActorRecord, NO_ACTOR } from '../../model/keyed-actors.ts';
+import type { ActorChange } from '../../model/components/actor-requests.ts';
+import { type ActorRecord, NO_ACTOR } from '../../model/components/keyed-actors.ts';
 import { expect } from '../worker/definition.ts';
 import { checkAlarmName, withAlarm } from './alarm-set.ts';
 import { stateTextOf, Turn, type TurnScope } from './turn.ts';

@@ -4,7 +4,7 @@
  * Each such actor has an entry that is no later than its time. Postponing an alarm therefore costs nothing: an outdated entry
  * is corrected from the store when it reaches the top.
  */
-import { type ActorRecord, decodeActor, holdsActor } from '../../model/keyed-actors.ts';
+import { type ActorRecord, decodeActor, holdsActor } from '../../model/components/keyed-actors.ts';
 import type { StoredValues } from '../worker/store.ts';
 
 export const NEVER = Number.POSITIVE_INFINITY;

@@ -5,9 +5,9 @@
 import type { Message } from '../../client/message.ts';
 import { ReceivedMessage } from '../../client/received-message.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
-import { partitionOfKey } from '../../model/key-hash.ts';
 import type { MessageContent } from '../../model/message.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { partitionOfKey } from '../../records/key-hash.ts';
 import type { Output } from '../worker/publisher.ts';
 
 export interface Envelope {

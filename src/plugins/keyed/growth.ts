@@ -12,10 +12,10 @@
  * 4. When all have, it records `done`, and the partitions and sources continue with the new number.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { PARTITION_KEY, type PartitionGrowth, type PartitionRecord } from '../../model/components/keyed-actors.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
-import { PARTITION_KEY, type PartitionGrowth, type PartitionRecord } from '../../model/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { faultOf } from '../broker.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import { committedMessages } from '../worker/records.ts';

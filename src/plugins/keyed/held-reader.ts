@@ -5,9 +5,9 @@
  * read serves all actors whose position it passes, so many actors with interleaved messages share one pass.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { quoteShort } from '../../base/text.ts';
 import type { Offset } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
-import { quoteShort } from '../../model/text.ts';
 import { faultOf } from '../broker.ts';
 import { committedMessages } from '../worker/records.ts';
 import type { Activation } from './activation.ts';

@@ -1,5 +1,5 @@
 /** Finds the keys of a partition that get the most messages, in bounded memory (the Misra-Gries summary). */
-import type { PartitionRecord } from '../../model/keyed-actors.ts';
+import type { PartitionRecord } from '../../model/components/keyed-actors.ts';
 
 const WINDOW_MS = 5_000;
 const COUNTED_KEYS_MAX = 2_000;

@@ -1,7 +1,7 @@
 /** Forgets the replies that a partition keeps for request ids, once their time is over. */
 import { Fifo } from '../../client/fifo.ts';
 import { duration } from '../../client/options.ts';
-import { KEEP_REPLIES_MS, type KeptReply } from '../../model/actor-requests.ts';
+import { KEEP_REPLIES_MS, type KeptReply } from '../../model/components/actor-requests.ts';
 import { NEVER } from './due-index.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';

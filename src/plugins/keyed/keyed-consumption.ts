@@ -6,11 +6,11 @@
  * repartition topic, with which it could read or forge the messages of other topics.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { actorTopicsOf, PARTITION_KEY } from '../../model/components/keyed-actors.ts';
+import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
-import { actorTopicsOf, PARTITION_KEY } from '../../model/keyed-actors.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { pluginOfGroup } from '../../model/plugins.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { faultOf } from '../broker.ts';
 import type { PluginTools } from '../worker/consumer.ts';
 import { Consumption } from '../worker/consumption.ts';

@@ -8,7 +8,7 @@
  * The messages of runs 2 and 3 are exactly the actor's records from the first one's offset up to the partition's read offset.
  */
 import { ReceivedMessage } from '../../client/received-message.ts';
-import type { ActorExtra, ActorRecord } from '../../model/keyed-actors.ts';
+import type { ActorExtra, ActorRecord } from '../../model/components/keyed-actors.ts';
 import { contentBytes } from '../../model/message.ts';
 import { type Queued, queuedOf } from './envelope.ts';
 

@@ -1,13 +1,14 @@
 /** Turns what actors have published, sent, replied and given up on into the records of a transaction. */
+
+import { quoteShort } from '../../base/text.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/actor-requests.ts';
+import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/components/actor-requests.ts';
+import { isInbox } from '../../model/components/keyed-actors.ts';
 import { type Fault, fault } from '../../model/faults.ts';
-import { isInbox } from '../../model/keyed-actors.ts';
-import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../model/properties.ts';
-import type { DeadLetterReason } from '../../model/queue.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import { quoteShort } from '../../model/text.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import type { DeadLetterReason } from '../../model/queues/queue.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { deadLettersOf } from '../worker/dead-letters.ts';
 import { type Draft, draftOf, type Output } from '../worker/publisher.ts';
 import { seal } from './envelope.ts';

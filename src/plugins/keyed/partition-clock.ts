@@ -1,6 +1,6 @@
 /** A partition's steady time: the broker's time without its steps. A step therefore rewrites one record, and not every delay. */
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
-import type { PartitionRecord } from '../../model/keyed-actors.ts';
+import type { PartitionRecord } from '../../model/components/keyed-actors.ts';
 import type { PluginClock } from '../worker/actor.ts';
 
 export class PartitionClock {

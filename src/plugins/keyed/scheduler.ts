@@ -13,7 +13,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { Fifo } from '../../client/fifo.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import type { ActorRecord } from '../../model/keyed-actors.ts';
+import type { ActorRecord } from '../../model/components/keyed-actors.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { Activation, type ActivationScope, type Work } from './activation.ts';
 import type { Envelope } from './envelope.ts';

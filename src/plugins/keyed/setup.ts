@@ -1,9 +1,9 @@
 /** Creates the topics of keyed actors, and refuses code that does not fit the state that they already hold. */
 import { CallboardError } from '../../client/errors.ts';
+import { STORE_SOURCE } from '../../model/components/plugins.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../model/limits.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { STORE_SOURCE } from '../../model/plugins.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 import { DurableState } from '../worker/state.ts';
 import { STATE_SETTINGS } from '../worker/transactional-offset-store.ts';
 import type { KeyedTools } from './tools.ts';

@@ -7,17 +7,17 @@
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { ownerOfEntry } from '../../model/actor-requests.ts';
-import type { Offset, PartitionId, PartitionIndex } from '../../model/ids.ts';
+import { ownerOfEntry } from '../../model/components/actor-requests.ts';
 import {
   decodeActor,
   holdsActor,
   PARTITION_KEY,
   type PartitionGrowth,
   type PartitionRecord,
-} from '../../model/keyed-actors.ts';
+} from '../../model/components/keyed-actors.ts';
+import type { Offset, PartitionId, PartitionIndex } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';

@@ -1,5 +1,5 @@
 /** What the parts of one plugin's keyed actors share in its process. */
-import type { actorTopicsOf } from '../../model/keyed-actors.ts';
+import type { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import type { ConsumerTools } from '../worker/consumer.ts';
 import type { KeyedBehavior } from './api.ts';
 

@@ -1,5 +1,6 @@
 /** One call of a handler: the `self` that it gets, and what it has done through that. */
 
+import { payloadOf, strictJson } from '../../base/strict-json.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import { type Duration, duration } from '../../client/options.ts';
 import {
@@ -12,9 +13,8 @@ import {
   isActorKey,
   NO_ACTOR,
   STATE_BYTES_MAX,
-} from '../../model/keyed-actors.ts';
-import { PLUGIN_NAME } from '../../model/plugins.ts';
-import { payloadOf, strictJson } from '../../model/strict-json.ts';
+} from '../../model/components/keyed-actors.ts';
+import { PLUGIN_NAME } from '../../model/components/plugins.ts';
 import { expect } from '../worker/definition.ts';
 import { type Draft, draftOf } from '../worker/publisher.ts';
 import { checkAlarmName, withAlarm } from './alarm-set.ts';

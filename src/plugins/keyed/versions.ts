@@ -1,6 +1,6 @@
 /**
  * Keeps code from running on the state of a newer version, and follows which partitions this node runs while the nodes'
- * versions differ. See model/actor-code.ts for the rule.
+ * versions differ. See model/components/actor-code.ts for the rule.
  *
  * Each partition records the newest version that it has stored, in the same transaction as that state, and older code
  * refuses the partition. The cluster's mark repeats the newest of these versions, so that a node knows it without opening
@@ -16,7 +16,7 @@ import {
   divide,
   type NodeCode,
   standInFor,
-} from '../../model/actor-code.ts';
+} from '../../model/components/actor-code.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { DurableState } from '../worker/state.ts';
 import { machineMs, type Wait } from '../worker-protocol.ts';

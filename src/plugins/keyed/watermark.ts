@@ -7,7 +7,7 @@
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { faultOf } from '../broker.ts';
 import type { KeyedTools } from './tools.ts';
 

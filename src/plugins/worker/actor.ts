@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep, setImmediate as turn } from 'node:timers/promises';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
-import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
+import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/components/plugins.ts';
 import type { ActorAddress, ActorContext, Behavior, Delivery, Timer } from '../index.ts';
 import { expect } from './definition.ts';
 import type { HandlerFailures } from './handler-failures.ts';

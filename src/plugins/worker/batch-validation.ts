@@ -2,7 +2,7 @@
 import type { Rejection } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import { MIB } from '../../model/limits.ts';
-import type { Records } from '../../model/record.ts';
+import type { Records } from '../../records/record.ts';
 import { finishesWithin, processorMs } from '../../schemas/time-limit.ts';
 import { NotCompiled } from '../../schemas/validator.ts';
 import type { ChainedIntercept } from '../worker-protocol.ts';

@@ -1,10 +1,10 @@
 /** A plugin's `consume` declaration with its defaults, and the names of the group and the topics that belong to it. */
 
-import { type Declaration, declare, groupOfPlugin, readsTopic } from '../../model/components.ts';
-import { actorTopicsOf } from '../../model/keyed-actors.ts';
-import { deadLetterTopicOf, retryTopicOf } from '../../model/named-queue.ts';
-import { pluginOfGroup } from '../../model/plugins.ts';
-import type { Backoff } from '../../model/queue.ts';
+import { type Declaration, declare, groupOfPlugin, readsTopic } from '../../model/components/components.ts';
+import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import { pluginOfGroup } from '../../model/components/plugins.ts';
+import { deadLetterTopicOf, retryTopicOf } from '../../model/queues/named-queue.ts';
+import type { Backoff } from '../../model/queues/queue.ts';
 import type { AnyPlugin } from './definition.ts';
 import { backoffOf, listOf } from './definition.ts';
 

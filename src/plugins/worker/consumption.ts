@@ -3,9 +3,9 @@
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { coordinatorOf } from '../../core/group/hash.ts';
+import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
-import { actorTopicsOf } from '../../model/keyed-actors.ts';
-import { pluginOfGroup } from '../../model/plugins.ts';
 import { faultOf } from '../broker.ts';
 import type { Stall, Wait } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';

@@ -3,11 +3,11 @@
 import { CallboardError } from '../../client/errors.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { deadLetterRetention, keepHistory, originHeaders, withoutHistory } from '../../model/derived-topics.ts';
-import { hasOwnName } from '../../model/holders.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../model/limits.ts';
-import { DEAD_LETTER } from '../../model/properties.ts';
-import type { DeadLetterReason } from '../../model/queue.ts';
+import type { DeadLetterReason } from '../../model/queues/queue.ts';
+import { deadLetterRetention, keepHistory, originHeaders, withoutHistory } from '../../model/topics/derived-topics.ts';
+import { hasOwnName } from '../../model/topics/holders.ts';
+import { DEAD_LETTER } from '../../records/properties.ts';
 import type { Broker } from '../broker.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 

@@ -1,10 +1,10 @@
 /** Reads values for a plugin, by the schemas of the registry. */
-import { compileFilter, type Filter } from '../../model/filter/filter.ts';
+import { compileFilter, type Filter } from '../../filter/filter.ts';
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
-import { Cursor, Decimal, type Decoded, EVERYTHING, Unreadable } from '../../model/values/cursor.ts';
-import { FRAME_BYTES, type Layout, schemaIdOf } from '../../model/values/layout.ts';
-import { readMessageType } from '../../model/values/protobuf-value.ts';
-import { readValue } from '../../model/values/read-value.ts';
+import { Cursor, Decimal, type Decoded, EVERYTHING, Unreadable } from '../../records/values/cursor.ts';
+import { FRAME_BYTES, type Layout, schemaIdOf } from '../../records/values/layout.ts';
+import { readMessageType } from '../../records/values/protobuf-value.ts';
+import { readValue } from '../../records/values/read-value.ts';
 import { Layouts, layoutOfSource } from '../../schemas/layouts.ts';
 import { Registry } from '../../schemas/registry.ts';
 import type { Broker } from '../broker.ts';

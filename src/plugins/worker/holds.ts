@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import { type MetadataResponse, metadataCacheAddress } from '../../../actors/metadata-cache/contract.ts';
-import type { DocumentNamespace } from '../../model/state-kinds.ts';
+import type { DocumentNamespace } from '../../model/metadata/state-kinds.ts';
 import type { Broker } from '../broker.ts';
 import { DurableState } from './state.ts';
 

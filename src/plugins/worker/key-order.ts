@@ -6,11 +6,11 @@
  * partitions' next messages never waits, which rules out a deadlock.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { fnv1a } from '../../base/text.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset, PartitionId, PartitionIndex } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
-import { fnv1a } from '../../model/text.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { Broker } from '../broker.ts';
 import { committedMessages } from './records.ts';
 

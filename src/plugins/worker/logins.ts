@@ -2,7 +2,7 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import { Fifo } from '../../client/fifo.ts';
 import { loginRulesOf } from '../../core/access/login-rules.ts';
-import { AUTHENTICATOR_MS_MAX } from '../../model/access.ts';
+import { AUTHENTICATOR_MS_MAX } from '../../model/access/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { Identity, Login } from '../index.ts';
 import { type LoginCall, machineMs } from '../worker-protocol.ts';

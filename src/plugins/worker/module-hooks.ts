@@ -7,7 +7,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire, type LoadHookSync, type ResolveHookSync } from 'node:module';
 import type { MessagePort } from 'node:worker_threads';
-import { decodeText } from '../../model/text-file.ts';
+import { decodeText } from '../../base/text-file.ts';
 import type { PluginCode } from '../worker-protocol.ts';
 
 const API_URL = new URL(`../index${import.meta.url.slice(-3)}`, import.meta.url).href;

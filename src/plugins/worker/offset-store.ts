@@ -1,9 +1,9 @@
 /** Where a consumer's progress in a partition is committed. This file has the plain form: an offset in the plugin's group. */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
+import { resetTimeOf } from '../../model/components/ownership.ts';
 import type { Offset, PartitionId, Timestamp } from '../../model/ids.ts';
-import { resetTimeOf } from '../../model/ownership.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { Broker } from '../broker.ts';
 import type { Output } from './publisher.ts';
 import type { StoreChanges, StoredValues } from './store.ts';

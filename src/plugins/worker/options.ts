@@ -1,5 +1,5 @@
 /** Checks the options that an operator gave a plugin against the plugin's schema. */
-import { didYouMean } from '../../model/nearest.ts';
+import { didYouMean } from '../../base/nearest.ts';
 import type { OptionsSchema, StandardSchema } from '../index.ts';
 
 /** These keywords can allow members that `properties` does not list. */

@@ -12,14 +12,14 @@ import {
   type Sent,
 } from '../../client/message.ts';
 import { admit } from '../../core/delivery/admission.ts';
-import { mayBeOwned } from '../../model/components.ts';
+import { THROTTLE_MS_MAX } from '../../model/budgets/quota.ts';
+import { mayBeOwned } from '../../model/components/components.ts';
+import { matchesTopic, type NamedInterceptor } from '../../model/components/plugins.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import { contentBytes, type NewMessage, type PublishOutcome } from '../../model/message.ts';
-import { matchesTopic, type NamedInterceptor } from '../../model/plugins.ts';
-import { DEAD_LETTER, headerText } from '../../model/properties.ts';
-import { THROTTLE_MS_MAX } from '../../model/quota.ts';
-import { checkName, type Topic } from '../../model/topic.ts';
+import { checkName, type Topic } from '../../model/topics/topic.ts';
+import { DEAD_LETTER, headerText } from '../../records/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import { expect } from './definition.ts';
 import type { TimedContent } from './records.ts';

@@ -1,11 +1,16 @@
 /** Converts between record batches and the messages that plugins see. */
 
 import type { PartitionResponse } from '../../../actors/partition/contract.ts';
+import { writeInt16, writeInt64 } from '../../base/bytes.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Payload } from '../../client/message.ts';
 import { ReceivedMessage } from '../../client/received-message.ts';
 import { compress, decompress } from '../../compression/compression.ts';
+import { failed, ok, type Result } from '../../model/faults.ts';
+import type { Offset } from '../../model/ids.ts';
+import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
+import { contentBytes, type MessageContent } from '../../model/message.ts';
 import {
   BATCH_HEADER_BYTES,
   type BatchProducer,
@@ -16,16 +21,11 @@ import {
   readProducerId,
   readRecordCount,
   stampProducer,
-} from '../../model/batch.ts';
-import { BatchBuilder, recordBytesMax } from '../../model/batch-builder.ts';
-import { checkBatch, scanRecords } from '../../model/batch-check.ts';
-import { writeInt16, writeInt64 } from '../../model/bytes.ts';
-import { committedIn } from '../../model/committed-batches.ts';
-import { failed, ok, type Result } from '../../model/faults.ts';
-import type { Offset } from '../../model/ids.ts';
-import { DECOMPRESSED_BYTES_MAX, MIB } from '../../model/limits.ts';
-import { contentBytes, type MessageContent } from '../../model/message.ts';
-import { openRecords, Records } from '../../model/record.ts';
+} from '../../records/batch.ts';
+import { BatchBuilder, recordBytesMax } from '../../records/batch-builder.ts';
+import { checkBatch, scanRecords } from '../../records/batch-check.ts';
+import { committedIn } from '../../records/committed-batches.ts';
+import { openRecords, Records } from '../../records/record.ts';
 
 const BATCH_BYTES_MAX = 4 * MIB;
 /** Charged against the batch limit for each record, so that tiny records cannot exhaust the heap. */

@@ -8,12 +8,12 @@
 
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { ReceivedMessage } from '../../client/received-message.ts';
-import { redriveRetention } from '../../model/derived-topics.ts';
+import { UNVERIFIED_ORIGIN } from '../../model/components/plugins.ts';
 import type { Offset, PartitionIndex } from '../../model/ids.ts';
 import { BATCH_BYTES_MAX } from '../../model/limits.ts';
-import { UNVERIFIED_ORIGIN } from '../../model/plugins.ts';
-import { DEAD_LETTER } from '../../model/properties.ts';
-import { checkName, type Topic } from '../../model/topic.ts';
+import { redriveRetention } from '../../model/topics/derived-topics.ts';
+import { checkName, type Topic } from '../../model/topics/topic.ts';
+import { DEAD_LETTER } from '../../records/properties.ts';
 import type { Broker } from '../broker.ts';
 import type { ActorContext, SinkContext } from '../index.ts';
 import type { ConsumePlan } from './consume-plan.ts';

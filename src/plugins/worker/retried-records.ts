@@ -5,13 +5,13 @@
 
 import { createHash } from 'node:crypto';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { withoutHistory } from '../../model/derived-topics.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
 import type { MessageContent } from '../../model/message.ts';
-import { retryTopicOf } from '../../model/named-queue.ts';
-import { DEAD_LETTER, headerNumber } from '../../model/properties.ts';
-import { isInternal, type Topic } from '../../model/topic.ts';
+import { retryTopicOf } from '../../model/queues/named-queue.ts';
+import { withoutHistory } from '../../model/topics/derived-topics.ts';
+import { isInternal, type Topic } from '../../model/topics/topic.ts';
+import { DEAD_LETTER, headerNumber } from '../../records/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import { committedMessages, inBatches } from './records.ts';
 

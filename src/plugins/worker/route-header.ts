@@ -1,7 +1,7 @@
 /** The header that stores an interceptor's routing decision with the record: `<plugin>:<topic>:<partition>`. */
 
-import { ROUTE_HEADER } from '../../model/plugins.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import { ROUTE_HEADER } from '../../model/components/plugins.ts';
+import type { RecordHeader } from '../../records/record.ts';
 
 export { ROUTE_HEADER };
 

@@ -3,12 +3,12 @@
 import { deserialize, serialize } from 'node:v8';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
-import { groupOfPlugin } from '../../model/components.ts';
+import { groupOfPlugin } from '../../model/components/components.ts';
+import { type BrokerEvent, matchesTopic, PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/components/plugins.ts';
 import { ok } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { type BrokerEvent, matchesTopic, PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/plugins.ts';
-import { expiryGraceMs } from '../../model/properties.ts';
+import { expiryGraceMs } from '../../records/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorAddress, ActorContext, Delivery } from '../index.ts';
 import { KeyedConsumption } from '../keyed/keyed-consumption.ts';

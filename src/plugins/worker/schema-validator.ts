@@ -5,10 +5,10 @@
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import type { PluginOutcome, Rejection } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { readRecordCount } from '../../model/batch.ts';
 import { ok } from '../../model/faults.ts';
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
-import { Records } from '../../model/record.ts';
+import { readRecordCount } from '../../records/batch.ts';
+import { Records } from '../../records/record.ts';
 import { Registry, splitKey } from '../../schemas/registry.ts';
 import { type CheckRecord, compileBinding, NotCompiled } from '../../schemas/validator.ts';
 import { type Broker, LONG_POLL_MS } from '../broker.ts';

@@ -12,7 +12,7 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { retryDelayMs } from '../../model/queue-settings.ts';
+import { retryDelayMs } from '../../model/queues/queue-settings.ts';
 import type { SinkContext, SinkWriter } from '../index.ts';
 import { shrunk } from './batch-limit.ts';
 import { ClaimLog, type Targets, type Version } from './claims/log.ts';

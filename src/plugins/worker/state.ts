@@ -3,7 +3,7 @@
 import { setTimeout } from 'node:timers/promises';
 import { KIB } from '../../model/limits.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
-import type { DocumentNamespace } from '../../model/state-kinds.ts';
+import type { DocumentNamespace } from '../../model/metadata/state-kinds.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { PluginState } from '../index.ts';
 import { expect } from './definition.ts';

@@ -3,8 +3,8 @@
  * them, so the node with the lowest id among those that have the plugin reports them.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
+import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { NodeId, PartitionIndex } from '../../model/ids.ts';
-import { pluginOfGroup } from '../../model/plugins.ts';
 import type { Broker } from '../broker.ts';
 import { machineMs, type Wait } from '../worker-protocol.ts';
 import type { Consumption } from './consumption.ts';

@@ -1,8 +1,8 @@
 /** Lists the keyed actors of a plugin, shows each, and lets an operator correct or delete it. */
 import { useEffect, useState } from 'preact/hooks';
 import type { ActorPage, ListedActor } from '../../client/actors/list.ts';
-import { type ActorFailure, type ActorSnapshot, actorTopicsOf } from '../../model/keyed-actors.ts';
-import type { PluginStatus } from '../../model/plugins.ts';
+import { type ActorFailure, type ActorSnapshot, actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import type { PluginStatus } from '../../model/components/plugins.ts';
 import { path, previewed, request, useApi, withQuery } from '../api.ts';
 import { bytes, count, plural, time } from '../format.ts';
 import { Action, type Values } from './action.tsx';

@@ -1,6 +1,6 @@
 /** Lists what depends on a topic, a queue or a group. It shows nothing if nothing does. */
-import type { Dependent, Dependents as Listed } from '../../model/dependents.ts';
-import { consumerText } from '../../model/impact-text.ts';
+import type { Dependent, Dependents as Listed } from '../../model/operations/dependents.ts';
+import { consumerText } from '../../model/operations/impact-text.ts';
 import { useApi } from '../api.ts';
 import { count } from '../format.ts';
 import { Card } from './layout.tsx';

@@ -1,8 +1,8 @@
 /** Shows in a dialog what its action would do to messages and their consumers. */
 
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { Impact } from '../../model/impact.ts';
-import { impactLines } from '../../model/impact-text.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { Advice, Cited, type ShownError } from './manual.tsx';
 
 /** The response of a dry run. Null if the input changes nothing that has an impact. */

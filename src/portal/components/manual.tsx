@@ -1,8 +1,8 @@
 /** Links to the manual that the node serves. */
 import { type ComponentChildren, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import { sectionOfError } from '../../model/error-sections.ts';
-import { MANUAL_INDEX, type ManualSection, splitAtCitations, webPathOf } from '../../model/manual.ts';
+import { sectionOfError } from '../../model/manual/error-sections.ts';
+import { MANUAL_INDEX, type ManualSection, splitAtCitations, webPathOf } from '../../model/manual/manual.ts';
 
 /** The section of the page that is shown. */
 export const PageSection = createContext<ManualSection>(MANUAL_INDEX);

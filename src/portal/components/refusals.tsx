@@ -1,7 +1,8 @@
 /** Who is being refused and why, as the Overview and the pages of a topic and of an app show it. */
+
+import { OTHER } from '../../model/activity/metrics.ts';
 import type { Refusal } from '../../model/activity/refusals.ts';
-import { sectionOfError } from '../../model/error-sections.ts';
-import { OTHER } from '../../model/metrics.ts';
+import { sectionOfError } from '../../model/manual/error-sections.ts';
 import type { MissingNode } from '../../services/admin/monitoring/reports.ts';
 import type { Refusals } from '../../services/admin/routes/refusals.ts';
 import { path, useApi, withQuery } from '../api.ts';

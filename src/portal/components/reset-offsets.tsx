@@ -1,5 +1,5 @@
 /** Resets the offsets of a group or queue, after showing what would change. */
-import type { Impact } from '../../model/impact.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import { request } from '../api.ts';
 import { count, optionalNumber, plural } from '../format.ts';
 import { Action, type Field, type Values } from './action.tsx';

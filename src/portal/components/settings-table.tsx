@@ -1,7 +1,7 @@
 /** Shows and edits the settings of a topic or queue, with units such as 7d or 64MiB. */
 
-import { parseBackoff, showBackoff } from '../../model/backoff.ts';
-import type { Backoff } from '../../model/queue.ts';
+import { parseBackoff, showBackoff } from '../../model/queues/backoff.ts';
+import type { Backoff } from '../../model/queues/queue.ts';
 import { parseQuantity, showQuantity, unitsHelp, unitsOf } from '../../model/units.ts';
 import { request } from '../api.ts';
 import { Action, type Values } from './action.tsx';

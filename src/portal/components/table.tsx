@@ -1,6 +1,6 @@
 /** Tables. They render one page at a time, however long the list is. */
 import { useEffect, useState } from 'preact/hooks';
-import { sortItems } from '../../model/sort.ts';
+import { sortItems } from '../../base/sort.ts';
 import { useApi, withQuery } from '../api.ts';
 import { count } from '../format.ts';
 import { splitHash, useUrlState } from '../url-state.ts';

@@ -1,5 +1,5 @@
 /** Text views of a message's bytes. */
-import { isJson } from '../../model/json.ts';
+import { isJson } from '../../base/json.ts';
 
 const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 const latin1 = (bytes: Uint8Array): string => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');

@@ -1,10 +1,10 @@
 /** The messages of a queue by their state. The state and the opened message are part of the URL. */
 import { useRef, useState } from 'preact/hooks';
+import { isJson } from '../../base/json.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import type { MessageCounts } from '../../client/queue/queue-messages.ts';
-import { JOB } from '../../model/job.ts';
-import { isJson } from '../../model/json.ts';
-import { MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
+import { JOB } from '../../model/queues/job.ts';
+import { MESSAGE_STATES, type MessageState } from '../../model/queues/queue.ts';
 import type { QueueEntryJson } from '../../services/admin/routes/queue-messages.ts';
 import { dryRun, path, previewed, type RequestError, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';

@@ -1,6 +1,7 @@
 /** The dialogs that send a changed copy of a message, a dead letter or a failed job. */
-import { JOB } from '../../model/job.ts';
-import { isJson } from '../../model/json.ts';
+
+import { isJson } from '../../base/json.ts';
+import { JOB } from '../../model/queues/job.ts';
 import type { MessageJson } from '../../services/admin/messages/json.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

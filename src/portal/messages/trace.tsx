@@ -1,7 +1,7 @@
 /** Shows where a message is stored, and what each of its recipients has done with it. */
 
-import type { TraceState } from '../../model/trace.ts';
-import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/trace-text.ts';
+import type { TraceState } from '../../model/queues/trace.ts';
+import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/queues/trace-text.ts';
 import type { TracePage } from '../../services/admin/routes/trace.ts';
 import { path, useApi, withQuery } from '../api.ts';
 import { Badge, Card, Empty, Facts, Pending, type Tone } from '../components/layout.tsx';

@@ -1,5 +1,5 @@
 /** Users, logins, ACL rules, bans and the audit log. */
-import { ACTIONS, type AclRule, type Ban, RESOURCE_TYPES } from '../../model/access.ts';
+import { ACTIONS, type AclRule, type Ban, RESOURCE_TYPES } from '../../model/access/access.ts';
 import type { UserDescription } from '../../requests/calls/access.ts';
 import type { ListedLogin } from '../../services/admin/logins.ts';
 import { path, previewed, request, withQuery } from '../api.ts';

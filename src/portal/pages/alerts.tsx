@@ -1,6 +1,6 @@
 /** Firing alerts, their rules and their history. */
 
-import type { ManualSection } from '../../model/manual.ts';
+import type { ManualSection } from '../../model/manual/manual.ts';
 import { showQuantity } from '../../model/units.ts';
 import type { AlertRule, Measure } from '../../services/admin/alerts/rules.ts';
 import type { ListedAlert } from '../../services/admin/routes/alerts.ts';

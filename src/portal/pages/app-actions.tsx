@@ -10,7 +10,7 @@ import {
   countsBytes,
   GRANTS,
   showLimit,
-} from '../../model/app.ts';
+} from '../../model/budgets/app.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity } from '../../model/units.ts';
 import type { AppGrant } from '../../services/admin/routes/app-views.ts';
 import { path, previewed, request, useApi, withQuery } from '../api.ts';

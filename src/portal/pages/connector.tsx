@@ -1,6 +1,6 @@
 /** One connector: its state, its progress, its definition and its repairs. */
 import type { GroupDescription } from '../../client/admin.ts';
-import type { ConnectorStatus, SetAsideResult } from '../../model/connectors.ts';
+import type { ConnectorStatus, SetAsideResult } from '../../model/components/connectors.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { dryRun, path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

@@ -1,5 +1,5 @@
 /** The connectors of the cluster. */
-import type { ConnectorStatus } from '../../model/connectors.ts';
+import type { ConnectorStatus } from '../../model/components/connectors.ts';
 import { path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Empty, Links, Page } from '../components/layout.tsx';

@@ -1,7 +1,7 @@
 /** Consumer groups, their lag and the offset reset. */
 
 import type { GroupDescription, GroupMember, GroupPartition } from '../../client/admin.ts';
-import type { GroupState, GroupSummary } from '../../model/group.ts';
+import type { GroupState, GroupSummary } from '../../model/groups/group.ts';
 import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { path, previewed, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';

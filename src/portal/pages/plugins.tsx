@@ -1,5 +1,5 @@
 /** The plugins of every node. */
-import type { PluginStatus } from '../../model/plugins.ts';
+import type { PluginStatus } from '../../model/components/plugins.ts';
 import { path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { ActorLookup } from '../components/actor-lookup.tsx';

@@ -1,6 +1,6 @@
 /** Delayed messages that are not due yet, and repeating ones. */
 
-import { HELD } from '../../model/schedule.ts';
+import { HELD } from '../../model/queues/schedule.ts';
 import type { ScheduledJson } from '../../services/admin/routes/scheduled.ts';
 import { path, previewed, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

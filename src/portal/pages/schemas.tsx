@@ -1,7 +1,7 @@
 /** The schema registry, and the binding of subjects to a topic. */
 import { diffLines } from 'diff';
 import { useMemo } from 'preact/hooks';
-import { isJson } from '../../model/json.ts';
+import { isJson } from '../../base/json.ts';
 import { path, request, useApi } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';

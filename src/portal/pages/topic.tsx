@@ -1,9 +1,9 @@
 /** One topic: its messages, partitions, consumers, usage, settings and access. */
 
 import { useState } from 'preact/hooks';
-import { TOPIC_MODES } from '../../model/access.ts';
+import { TOPIC_MODES } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
-import { mayExpire, TOPIC_SETTINGS, waitsFor } from '../../model/topic.ts';
+import { mayExpire, TOPIC_SETTINGS, waitsFor } from '../../model/topics/topic.ts';
 import type { TopicAccess } from '../../requests/calls/access.ts';
 import type { ClusterStatus } from '../../requests/calls/cluster.ts';
 import type { PartitionReport } from '../../requests/calls/topics.ts';

@@ -1,6 +1,6 @@
 /** The list of topics. */
 
-import type { TopicSettings } from '../../model/topic.ts';
+import type { TopicSettings } from '../../model/topics/topic.ts';
 import type { TopicSummary } from '../../services/admin/routes/topics.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

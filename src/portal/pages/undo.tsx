@@ -1,7 +1,7 @@
 /** What can be undone: the list, and the offer that follows an action. */
 import { useEffect, useState } from 'preact/hooks';
-import type { Impact } from '../../model/impact.ts';
-import { impactLines } from '../../model/impact-text.ts';
+import type { Impact } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { showTime } from '../../model/units.ts';
 import type { Undoable } from '../../requests/calls/undo.ts';
 import { dryRun, onUndoable, path, previewed, request, useApi, withQuery } from '../api.ts';

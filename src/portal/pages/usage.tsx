@@ -1,7 +1,7 @@
 /** Who uses what: the list of users, the tables of one user, and the users of a topic. */
 
-import { OTHER } from '../../model/metrics.ts';
-import { someOf } from '../../model/text.ts';
+import { someOf } from '../../base/text.ts';
+import { OTHER } from '../../model/activity/metrics.ts';
 import type { Backlog } from '../../services/admin/monitoring/backlogs.ts';
 import type { Coverage, UseRow } from '../../services/admin/monitoring/uses.ts';
 import type { TopicUsage, UsageSummary, UserUsage } from '../../services/admin/routes/usage.ts';

@@ -2,8 +2,8 @@
  * Interprets the arguments of queues, exchanges and consumers. One that asks for a guarantee is honoured or refused. As
  * in RabbitMQ, tuning hints and unknown arguments are ignored.
  */
-import type { QueueSettings } from '../../model/queue.ts';
-import { UNACKED_MAX } from '../../model/queue-settings.ts';
+import type { QueueSettings } from '../../model/queues/queue.ts';
+import { UNACKED_MAX } from '../../model/queues/queue-settings.ts';
 import { AmqpError } from './errors.ts';
 import { asArray, asBoolean, asInteger, asName, decodeTable, type Field, toHeaderValue } from './table.ts';
 import { shortText } from './wire.ts';

@@ -5,9 +5,10 @@
  * highest wins. The result does not depend on the order of the bindings, so all coordinators agree, also after a
  * restart, and a change of one binding moves only that destination's values. The hash must never change.
  */
-import { headerText, PROPERTY } from '../../model/properties.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import { fnv1a } from '../../model/text.ts';
+
+import { fnv1a } from '../../base/text.ts';
+import { headerText, PROPERTY } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import type { ExchangeArguments } from './arguments.ts';
 import { AmqpError } from './errors.ts';
 import { tableOf } from './properties.ts';

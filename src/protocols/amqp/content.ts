@@ -1,6 +1,6 @@
 /** Assembles a published message from its content header and body frames (section 4.2.6). */
-import { unpinned } from '../../model/payload.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import { unpinned } from '../../records/payload.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { AmqpError } from './errors.ts';
 import { BASIC_CLASS, FRAME } from './frames.ts';
 import type { Method } from './methods.ts';

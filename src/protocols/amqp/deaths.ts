@@ -1,12 +1,18 @@
 /** The headers of a dead letter, as RabbitMQ writes them. */
-import { NO_PRODUCER } from '../../model/batch.ts';
-import { brokerProducerId } from '../../model/broker-producer.ts';
+
 import { id, type TopicId } from '../../model/ids.ts';
 import { producerOf, type StoredMessage } from '../../model/message.ts';
-import { headerText, PROPERTY } from '../../model/properties.ts';
-import { type DeadLetterReason, FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS, RELOCATION_LOG } from '../../model/queue.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import type { Topic } from '../../model/topic.ts';
+import {
+  type DeadLetterReason,
+  FIRST_QUEUE_PARTITION,
+  QUEUE_PARTITIONS,
+  RELOCATION_LOG,
+} from '../../model/queues/queue.ts';
+import { brokerProducerId } from '../../model/topics/broker-producer.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { NO_PRODUCER } from '../../records/batch.ts';
+import { headerText, PROPERTY } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { encodeName } from './names.ts';
 import { copyKeysOf, HEADER, PROPERTIES_BYTES_MAX, REPUBLISHED, tableOf, withTable } from './properties.ts';
 import {

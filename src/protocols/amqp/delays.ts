@@ -1,6 +1,6 @@
 /** The `x-delay` header of RabbitMQ's delayed-message plugin. */
-import { headerText } from '../../model/properties.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import { headerText } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { tableOf, withTable } from './properties.ts';
 import { integerField } from './table.ts';
 

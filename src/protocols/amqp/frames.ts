@@ -1,6 +1,6 @@
 /** Encodes frames and decodes methods (section 4.2). */
-import { isPayload } from '../../model/payload.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import { isPayload } from '../../records/payload.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { AmqpError, type Reason } from './errors.ts';
 import { type FieldType, METHODS, type Method, type MethodName } from './methods.ts';
 import { writeProperties } from './properties.ts';

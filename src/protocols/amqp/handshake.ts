@@ -1,5 +1,5 @@
 /** The contents of `connection.start`, and the checks on a client's answers. */
-import { type Credentials, isConfidential } from '../../model/access.ts';
+import { type Credentials, isConfidential } from '../../model/access/access.ts';
 import { AmqpError } from './errors.ts';
 import { FRAME_BYTES_MAX, FRAME_BYTES_MIN } from './frames.ts';
 import type { Method } from './methods.ts';

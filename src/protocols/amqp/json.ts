@@ -1,7 +1,8 @@
 /** Converts field tables and message properties to and from JSON, as RabbitMQ's management API does. */
+
+import { stringOfInput, utf8Bytes } from '../../base/text.ts';
 import type { Arguments, Json } from '../../model/amqp/management.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import { stringOfInput, utf8Bytes } from '../../model/text.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { TTL_MS_MAX } from './arguments.ts';
 import { AmqpError } from './errors.ts';
 import { decodeName } from './names.ts';

@@ -1,7 +1,7 @@
 /** Finds the bindings that match a message, for each exchange type. */
 
-import type { Principal } from '../../model/access.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import type { Principal } from '../../model/access/access.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { type ExchangeArguments, HASH_TYPE, matchModeOf } from './arguments.ts';
 import { consistentHashMatcher, weightOf } from './consistent-hash.ts';
 import { tableOf } from './properties.ts';

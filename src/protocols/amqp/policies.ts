@@ -1,5 +1,5 @@
 /** Validates policies, finds those of a queue or exchange, and merges them with its arguments by RabbitMQ's rules. */
-import type { Principal } from '../../model/access.ts';
+import type { Principal } from '../../model/access/access.ts';
 import type { Arguments, Policy } from '../../model/amqp/management.ts';
 import { compilePattern, safePattern } from '../../model/safe-pattern.ts';
 import { appliesToQueue, exchangeArguments, policyArguments, type QueueArguments } from './arguments.ts';

@@ -1,5 +1,6 @@
 /** Converts between the properties of a content header and record headers. */
-import { tryParseJson } from '../../model/json.ts';
+import { tryParseJson } from '../../base/json.ts';
+import { utf8Bytes } from '../../base/text.ts';
 import { KIB } from '../../model/limits.ts';
 import {
   headerNumber,
@@ -8,9 +9,8 @@ import {
   textHeader,
   userHeaderName,
   userPropertyName,
-} from '../../model/properties.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import { utf8Bytes } from '../../model/text.ts';
+} from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { AmqpError } from './errors.ts';
 import { encodeName, hasRawBytes } from './names.ts';
 import {

@@ -1,8 +1,8 @@
 /** The primitive types of AMQP 0-9-1 (section 4.2.5). */
 
-import { readUint32, writeInt16, writeInt32, writeInt64 } from '../../model/bytes.ts';
-import { joined, mayKeep } from '../../model/payload.ts';
-import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
+import { readUint32, writeInt16, writeInt32, writeInt64 } from '../../base/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../base/text.ts';
+import { joined, mayKeep } from '../../records/payload.ts';
 import { AmqpError } from './errors.ts';
 import { decodeName, encodeName, hasRawBytes } from './names.ts';
 

@@ -1,5 +1,5 @@
 /** Maps ACL rules to and from Kafka's bindings. Rules on resource types that Kafka lacks are invisible to its clients. */
-import type { AclRule, Action, ResourceType } from '../../model/access.ts';
+import type { AclRule, Action, ResourceType } from '../../model/access/access.ts';
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import type { SessionAccess } from '../../requests/session-access.ts';
 import type { CreateAclsRequest } from './calls/create-acls.ts';

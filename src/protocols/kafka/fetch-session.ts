@@ -4,11 +4,11 @@
  * does not advance its fetch offset receives the same records again.
  */
 
-import { batchEnd, readNextOffset } from '../../model/batch.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { FETCH_BYTES_MAX } from '../../model/limits.ts';
-import { PartitionMap } from '../../model/partition-map.ts';
+import { PartitionMap } from '../../model/topics/partition-map.ts';
+import { batchEnd, readNextOffset } from '../../records/batch.ts';
 import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { LEADER_EPOCH, namedEpoch } from './broker-constants.ts';

@@ -3,8 +3,8 @@
  * and producers with many partitions send them. Each batch becomes a request of its own, and a final empty request
  * triggers the combined response. A batch too large for any frame is skipped and rejected.
  */
-import { readInt16, readInt32, writeInt16, writeInt32 } from '../../model/bytes.ts';
-import { join } from '../../model/copy.ts';
+import { readInt16, readInt32, writeInt16, writeInt32 } from '../../base/bytes.ts';
+import { join } from '../../base/copy.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { FIELDS_BYTES_MAX, FRAME_OVERHEAD_BYTES, KIB, MIB } from '../../model/limits.ts';
 import type { FrameSplitter } from '../frame-assembler.ts';

@@ -2,7 +2,7 @@
 import { failed, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { RequestOf } from '../../requests/request.ts';
 import { ask, type HandlerSteps, zip } from './handler-steps.ts';
 

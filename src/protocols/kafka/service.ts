@@ -3,13 +3,13 @@
  * the response. Framing and response order are left to the session.
  */
 
-import type { SaslMechanism } from '../../model/access.ts';
+import type { HostPort } from '../../base/host-port.ts';
+import type { SaslMechanism } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
-import type { GroupBounds } from '../../model/group-settings.ts';
-import type { HostPort } from '../../model/host-port.ts';
+import type { GroupBounds } from '../../model/groups/group-settings.ts';
 import type { Epoch } from '../../model/ids.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
-import type { TopicSettings } from '../../model/topic.ts';
+import type { TopicSettings } from '../../model/topics/topic.ts';
 import type { SessionAccess } from '../../requests/session-access.ts';
 import type { AnyCall, Call } from './codec/call.ts';
 import type { Members, ReadOf, WriteOf } from './codec/schema.ts';

@@ -3,9 +3,9 @@
  * order. Only consecutive Produce requests run concurrently.
  */
 
-import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
-import { assert } from '../../model/assert.ts';
-import { readInt16 } from '../../model/bytes.ts';
+import { assert } from '../../base/assert.ts';
+import { readInt16 } from '../../base/bytes.ts';
+import { LOGIN_FRAME_BYTES_MAX } from '../../model/access/access.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
 import { hasLeft } from '../../model/metadata/replicas.ts';

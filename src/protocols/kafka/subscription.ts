@@ -6,10 +6,10 @@
  *     partitions:   | count int32, each | length int16 | UTF-8 | partitions: count int32, each int32 | |
  *     user data:    | length int32, -1: null | bytes |
  */
-import { writeInt16, writeInt32 } from '../../model/bytes.ts';
-import type { NamedPartitions } from '../../model/group.ts';
+import { writeInt16, writeInt32 } from '../../base/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../base/text.ts';
+import type { NamedPartitions } from '../../model/groups/group.ts';
 import { NAME_CHARS_MAX } from '../../model/limits.ts';
-import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
 import { Reader } from './codec/reader.ts';
 
 /** The protocol type of consumer groups. */

@@ -6,7 +6,7 @@
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import type { Epoch, PartitionId, TopicId } from '../../model/ids.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
-import { checkName, type Topic } from '../../model/topic.ts';
+import { checkName, type Topic } from '../../model/topics/topic.ts';
 import { LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errorOf, errors } from './faults.ts';
 import { type HandlerSteps, zip } from './handler-steps.ts';

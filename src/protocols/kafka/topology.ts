@@ -4,7 +4,7 @@ import type { NodeId, PartitionId } from '../../model/ids.ts';
 import { REPLICAS_DEFAULT, REPLICAS_MAX } from '../../model/metadata/cluster.ts';
 import { nodesAtAddress } from '../../model/metadata/endpoints.ts';
 import { isAlive, NO_NODE, type ReplicaReport, replicasOf } from '../../model/metadata/replicas.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { checkLeaderEpoch, LEADER_EPOCH } from './broker-constants.ts';
 import { type ErrorCode, errors } from './faults.ts';
 import type { Broker } from './service.ts';

@@ -1,7 +1,7 @@
 /** Decodes and validates the packets that one client sends. Every violation throws an `MqttError`. */
 
+import { quoteShort } from '../../base/text.ts';
 import { hasWildcard, OPTION } from '../../model/mqtt/topics.ts';
-import { quoteShort } from '../../model/text.ts';
 import {
   type Ack,
   type ApplicationMessage,

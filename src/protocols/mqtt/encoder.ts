@@ -1,6 +1,7 @@
 /** Encodes the packets that the server sends to one client, back to back. */
+
+import { utf8Bytes } from '../../base/text.ts';
 import { DISALLOWED_CHARACTER } from '../../model/mqtt/topics.ts';
-import { utf8Bytes } from '../../model/text.ts';
 import { type Ack, type ApplicationMessage, NO_PROPERTIES, PACKET, type Properties, type Version } from './packets.ts';
 import { encodeProperties } from './properties.ts';
 import { isFailure, REASON, RETURN_CODES } from './reasons.ts';

@@ -1,8 +1,9 @@
 /** Converts between MQTT messages and records. Values that MQTT cannot carry are left out. */
+
+import { utf8Bytes } from '../../base/text.ts';
 import { DISALLOWED_CHARACTER, isReadOnlyName, isTopicName } from '../../model/mqtt/topics.ts';
-import { headerNumber, PROPERTY, textHeader, userHeaderName, userPropertyName } from '../../model/properties.ts';
-import type { RecordHeader } from '../../model/record.ts';
-import { utf8Bytes } from '../../model/text.ts';
+import { headerNumber, PROPERTY, textHeader, userHeaderName, userPropertyName } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { type ApplicationMessage, NO_PROPERTIES, type Properties, type Qos, STRING_BYTES_MAX } from './packets.ts';
 import { decodeUtf8 } from './wire.ts';
 

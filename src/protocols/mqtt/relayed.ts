@@ -3,7 +3,7 @@
  * subscribers get a whole run of them with one copy.
  */
 import type { MessageContent } from '../../model/message.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { PACKET } from './packets.ts';
 import { isPlain } from './records.ts';
 import { varintSize, WireWriter } from './wire.ts';

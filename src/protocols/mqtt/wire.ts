@@ -1,8 +1,8 @@
 /** Reads and writes MQTT's data types (section 1.5). */
-import { readUint32, writeInt16, writeInt32 } from '../../model/bytes.ts';
+import { readUint32, writeInt16, writeInt32 } from '../../base/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../base/text.ts';
 import { DISALLOWED_CHARACTER } from '../../model/mqtt/topics.ts';
-import { joined, mayKeep } from '../../model/payload.ts';
-import { utf8Bytes, writeUtf8 } from '../../model/text.ts';
+import { joined, mayKeep } from '../../records/payload.ts';
 import { malformed } from './reasons.ts';
 
 /** A leading U+FEFF is part of the string [MQTT-1.5.4-3]. */

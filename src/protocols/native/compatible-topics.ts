@@ -3,7 +3,7 @@
  * therefore reported with equivalent settings: `delete` with unlimited retention. Likewise, the remote engine is
  * reported as a tiered local one, with `remoteEngine` set.
  */
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import type { Reply } from '../../requests/request.ts';
 
 /** Also leaves out the recorded users, which only an administrator may see, and the start offsets of mappings. */

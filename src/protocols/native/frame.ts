@@ -12,7 +12,7 @@
  *
  * All numbers are big-endian.
  */
-import { readUint32, writeInt32 } from '../../model/bytes.ts';
+import { readUint32, writeInt32 } from '../../base/bytes.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { FIELDS_BYTES_MAX } from '../../model/limits.ts';
 

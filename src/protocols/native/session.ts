@@ -3,7 +3,7 @@
  * matched by correlation id. Also decides which faults close the connection.
  */
 
-import { LOGIN_FRAME_BYTES_MAX } from '../../model/access.ts';
+import { LOGIN_FRAME_BYTES_MAX } from '../../model/access/access.ts';
 import { type Fault, fault, type Result } from '../../model/faults.ts';
 import { FRAME_BYTES_BEFORE_HELLO_MAX } from '../../model/limits.ts';
 import type { ProduceRequest } from '../../requests/calls/produce.ts';

@@ -1,6 +1,6 @@
 /** The attributes of `updateTopic`: a list such as `+message.type=FIFO,-reserve.time`. */
-import { quoteShort } from '../../model/text.ts';
-import type { TopicSettings } from '../../model/topic.ts';
+import { quoteShort } from '../../base/text.ts';
+import type { TopicSettings } from '../../model/topics/topic.ts';
 import { invalid } from './errors.ts';
 
 export type Attributes = Readonly<Record<string, string>>;

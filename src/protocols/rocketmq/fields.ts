@@ -1,6 +1,7 @@
 /** Checked access to the header fields and JSON bodies of remoting requests, and the JSON dialect of responses. */
+
+import { quoteShort } from '../../base/text.ts';
 import { MIB } from '../../model/limits.ts';
-import { quoteShort } from '../../model/text.ts';
 import { invalid } from './errors.ts';
 
 const JSON_BYTES_MAX = MIB;

@@ -1,8 +1,8 @@
 /** Remoting frames: `length i32 | header type u8 | header length u24 | header | body`. A header is JSON or binary. */
 
-import { readUint32 } from '../../model/bytes.ts';
-import { totalLength } from '../../model/payload.ts';
-import { ENVELOPE_BYTES } from '../../model/rocketmq.ts';
+import { readUint32 } from '../../base/bytes.ts';
+import { ENVELOPE_BYTES } from '../../model/rocketmq/options.ts';
+import { totalLength } from '../../records/payload.ts';
 import { invalid } from './errors.ts';
 import { Fields } from './fields.ts';
 import { Reader } from './reader.ts';

@@ -1,5 +1,5 @@
 /** The remoting encodings of properties, of a producer's batch, and of delivered messages. */
-import { mayKeep } from '../../model/payload.ts';
+import { mayKeep } from '../../records/payload.ts';
 import { invalid } from './errors.ts';
 import { hostHex } from './names.ts';
 import { Reader } from './reader.ts';

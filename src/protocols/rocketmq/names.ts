@@ -3,9 +3,9 @@ import { id, type PartitionId } from '../../model/ids.ts';
 import {
   ROCKETMQ_DEAD_LETTER_PREFIX as DEAD_LETTER_PREFIX,
   ROCKETMQ_RETRY_PREFIX as RETRY_PREFIX,
-} from '../../model/named-queue.ts';
-import { formatHandle, parseHandle, type ScheduleHandle } from '../../model/schedule.ts';
-import { checkName } from '../../model/topic.ts';
+} from '../../model/queues/named-queue.ts';
+import { formatHandle, parseHandle, type ScheduleHandle } from '../../model/queues/schedule.ts';
+import { checkName } from '../../model/topics/topic.ts';
 import { invalid, RocketmqError } from './errors.ts';
 
 /** The whole cluster is one logical broker, so that queue ids are partition numbers. */

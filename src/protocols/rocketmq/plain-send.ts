@@ -3,9 +3,9 @@
  * delayed, retried or transactional and expects no reply. It goes from the frame to a record without creating strings.
  * frame.ts and records.ts handle everything else, and tests require both ways to agree.
  */
-import { readInt32, writeInt32 } from '../../model/bytes.ts';
-import { PROPERTY } from '../../model/properties.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import { readInt32, writeInt32 } from '../../base/bytes.ts';
+import { PROPERTY } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { INT32_MAX } from './fields.ts';
 import { FLAG, PREFIX_BYTES, VERSION } from './frame.ts';
 import { HeaderScanner } from './header-scanner.ts';

@@ -1,7 +1,7 @@
 /** Converts between RocketMQ messages and records. docs/reference/rocketmq.md has the table. */
 import type { MessageContent } from '../../model/message.ts';
-import { DEAD_LETTER, PROPERTY, userHeaderName, userPropertyName } from '../../model/properties.ts';
-import type { RecordHeader } from '../../model/record.ts';
+import { DEAD_LETTER, PROPERTY, userHeaderName, userPropertyName } from '../../records/properties.ts';
+import type { RecordHeader } from '../../records/record.ts';
 import { RocketmqError } from './errors.ts';
 import { groupOfDeadLetterTopic, groupOfRetryTopic, wireName } from './names.ts';
 import { bufferOf } from './reader.ts';

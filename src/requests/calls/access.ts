@@ -9,8 +9,8 @@ import {
   type ScramMechanism,
   TOPIC_MODES,
   type TopicMode,
-} from '../../model/access.ts';
-import { DELEGATION_TYPES, type DelegationReport, type Findings } from '../../model/delegations.ts';
+} from '../../model/access/access.ts';
+import { DELEGATION_TYPES, type DelegationReport, type Findings } from '../../model/access/delegations.ts';
 import { call, internalCall, type RepliesOf, type RequestsOf } from '../call.ts';
 import { loginOnly, onCluster, onTopic } from '../needs.ts';
 import { many, topicName, validateOnly } from '../shapes/common.ts';

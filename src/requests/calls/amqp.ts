@@ -1,4 +1,6 @@
 /** The call that manages AMQP virtual hosts. Its parts are JSON text, because arguments and properties are free-form. */
+
+import { isRecord } from '../../base/json.ts';
 import {
   type AmqpChange,
   type Arguments,
@@ -11,7 +13,6 @@ import {
   REPORT_ROWS_MAX,
   type VhostRecord,
 } from '../../model/amqp/management.ts';
-import { isRecord } from '../../model/json.ts';
 import { byAction, call } from '../call.ts';
 import { onCluster } from '../needs.ts';
 import { undoId, validateOnly } from '../shapes/common.ts';

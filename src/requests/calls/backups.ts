@@ -1,7 +1,8 @@
 /** The calls with which `callboard backup` reads and restores a cluster. None names a path or URL. */
-import { BACKUP_ID, type RestoredTopic, STANDINGS } from '../../model/backup.ts';
+
 import type { PartitionId } from '../../model/ids.ts';
 import { MIB, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
+import { BACKUP_ID, type RestoredTopic, STANDINGS } from '../../model/operations/backup.ts';
 import { call, type RepliesOf, type RequestsOf } from '../call.ts';
 import { onCluster } from '../needs.ts';
 import { offset, topicId } from '../shapes/common.ts';

@@ -13,7 +13,7 @@ import type {
   KafkaCommit,
   Sync,
   Synced,
-} from '../../model/group.ts';
+} from '../../model/groups/group.ts';
 import { internalCall } from '../call.ts';
 import { onGroup } from '../needs.ts';
 import type { PartitionOutcomes } from '../shapes/common.ts';

@@ -13,8 +13,8 @@ import {
   SET_ASIDE_OUTCOMES,
   type SetAsideResult,
   type SetAsideSelection,
-} from '../../model/connectors.ts';
-import { withStalledState } from '../../model/stalls.ts';
+} from '../../model/components/connectors.ts';
+import { withStalledState } from '../../model/components/stalls.ts';
 import { byAction, call } from '../call.ts';
 import { onCluster } from '../needs.ts';
 import { topicName } from '../shapes/common.ts';

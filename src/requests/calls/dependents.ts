@@ -1,6 +1,6 @@
 /** The calls that tell what depends on a topic, queue or group, and what impact a change of topics would have. */
-import { type Dependent, type Dependents, SUBJECT_KINDS } from '../../model/dependents.ts';
-import { CONSUMER_KINDS, type Effect, type Impact } from '../../model/impact.ts';
+import { type Dependent, type Dependents, SUBJECT_KINDS } from '../../model/operations/dependents.ts';
+import { CONSUMER_KINDS, type Effect, type Impact } from '../../model/operations/impact.ts';
 import { call, type RepliesOf, type RequestsOf } from '../call.ts';
 import { need, onCluster } from '../needs.ts';
 import { topicId, topicName } from '../shapes/common.ts';

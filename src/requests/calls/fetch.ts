@@ -1,6 +1,7 @@
 /** The calls that read and search partitions, and that delete their oldest records. */
+
+import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../filter/query.ts';
 import type { Fault } from '../../model/faults.ts';
-import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../model/filter/query.ts';
 import type { Offset } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, FETCH_BYTES_MAX, RESPONSE_BYTES_MAX } from '../../model/limits.ts';
 import { call, FEW_PARTITIONS, internalCall } from '../call.ts';

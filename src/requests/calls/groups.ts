@@ -1,6 +1,5 @@
 /** The calls for groups with server-side assignment (modelled on KIP-848), committed offsets and group administration. */
-import { COMPONENT_KINDS, type ComponentKind } from '../../model/components.ts';
-import type { BacklogQuery, Backlogs } from '../../model/dependents.ts';
+import { COMPONENT_KINDS, type ComponentKind } from '../../model/components/components.ts';
 import type {
   GroupState,
   GroupSummary,
@@ -8,9 +7,10 @@ import type {
   KafkaCommit,
   Lag,
   MemberReport,
-} from '../../model/group.ts';
-import type { MemberLimits } from '../../model/group-limits.ts';
-import type { GroupSettingsChange, GroupTime, GroupTimes } from '../../model/group-settings.ts';
+} from '../../model/groups/group.ts';
+import type { MemberLimits } from '../../model/groups/group-limits.ts';
+import type { GroupSettingsChange, GroupTime, GroupTimes } from '../../model/groups/group-settings.ts';
+import type { ShareGroupReport, ShareHeartbeat } from '../../model/groups/share-group.ts';
 import type { TopicId } from '../../model/ids.ts';
 import {
   CLIENT_ID_CHARS_MAX,
@@ -18,7 +18,7 @@ import {
   PATTERN_CHARS_MAX,
   SUBSCRIPTIONS_MAX,
 } from '../../model/limits.ts';
-import type { ShareGroupReport, ShareHeartbeat } from '../../model/share-group.ts';
+import type { BacklogQuery, Backlogs } from '../../model/operations/dependents.ts';
 import {
   call,
   FEW_PARTITIONS,

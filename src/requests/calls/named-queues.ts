@@ -1,13 +1,14 @@
 /** The calls for named queues, share sessions and group limits. */
-import { batchesIn } from '../../model/batch.ts';
+
 import type { Fault } from '../../model/faults.ts';
-import type { GroupLimits } from '../../model/group-limits.ts';
-import { JOB_ID_CHARS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/job.ts';
+import type { GroupLimits } from '../../model/groups/group-limits.ts';
+import type { SessionOutcome, SessionStep } from '../../model/groups/share-group.ts';
 import { FETCH_BYTES_MAX, NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
-import type { QueueDefinition, ShareSettings } from '../../model/named-queue.ts';
-import type { MessageLease, QueueRef, QueueSettings } from '../../model/queue.ts';
-import { mergeQueueSettings } from '../../model/queue-settings.ts';
-import type { SessionOutcome, SessionStep } from '../../model/share-group.ts';
+import { JOB_ID_CHARS_MAX, JOB_NAMES_PER_WORKER_MAX } from '../../model/queues/job.ts';
+import type { QueueDefinition, ShareSettings } from '../../model/queues/named-queue.ts';
+import type { MessageLease, QueueRef, QueueSettings } from '../../model/queues/queue.ts';
+import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
+import { batchesIn } from '../../records/batch.ts';
 import { call, internalCall, type RequestsOf, ROUTINE } from '../call.ts';
 import { loginOnly, maySeeGroup, need, onGroup, onTarget, onTopics } from '../needs.ts';
 import {

@@ -1,13 +1,13 @@
 /** The calls that list and manage plugins on all nodes, and that precede requests to their keyed actors. */
-import { actorTopicsOf } from '../../model/keyed-actors.ts';
-import { KIB } from '../../model/limits.ts';
+import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import {
   OPTIONS_CHARS_MAX,
   PLUGIN_ACTIONS,
   PLUGIN_STATES,
   type PluginStatus,
   withPluginState,
-} from '../../model/plugins.ts';
+} from '../../model/components/plugins.ts';
+import { KIB } from '../../model/limits.ts';
 import { byAction, call } from '../call.ts';
 import { need, onCluster } from '../needs.ts';
 import { validateOnly } from '../shapes/common.ts';

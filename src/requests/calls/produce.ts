@@ -1,8 +1,8 @@
 /** The calls that append record batches. */
 import type { Fault } from '../../model/faults.ts';
 import type { Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId } from '../../model/ids.ts';
-import { JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import { BATCH_BYTES_MAX, WAIT_MS_MAX } from '../../model/limits.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
 import { call, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, need, onCluster } from '../needs.ts';
 import { clientId, offset, partitionFields, partitionResults, parts } from '../shapes/common.ts';

@@ -1,9 +1,10 @@
 /** The calls about single messages of a queue, and about jobs. */
+
+import type { RecordOrigin } from '../../model/components/plugins.ts';
 import type { Offset } from '../../model/ids.ts';
-import { JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX } from '../../model/job.ts';
 import type { MessageContent } from '../../model/message.ts';
-import type { RecordOrigin } from '../../model/plugins.ts';
-import { type HeldMessage, MESSAGE_STATES, type MessageState } from '../../model/queue.ts';
+import { JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
+import { type HeldMessage, MESSAGE_STATES, type MessageState } from '../../model/queues/queue.ts';
 import { byAction, call, type RequestsOf, ROUTINE } from '../call.ts';
 import { onQueue, onTopicId } from '../needs.ts';
 import { anyInteger, offset, offsetOrNone, partitionFields, topicId, undoId, waitMs } from '../shapes/common.ts';

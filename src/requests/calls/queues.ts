@@ -1,8 +1,8 @@
 /** The calls that a queue coordinator serves for one queue, or for one part of a named queue. */
-import type { Principal } from '../../model/access.ts';
+import type { Principal } from '../../model/access/access.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
-import type { KeepLimits } from '../../model/kept-jobs.ts';
 import type { NewMessage, PublishOutcome } from '../../model/message.ts';
+import type { KeepLimits } from '../../model/queues/kept-jobs.ts';
 import type {
   Delivery,
   MessageLease,
@@ -12,7 +12,7 @@ import type {
   QueueTotals,
   QueueWorker,
   Settlement,
-} from '../../model/queue.ts';
+} from '../../model/queues/queue.ts';
 import { call, internalCall, type RepliesOf, type RequestsOf, ROUTINE } from '../call.ts';
 import { maySeeGroup, need, onCluster, onQueue, onTarget, onTopics } from '../needs.ts';
 import {

@@ -1,6 +1,6 @@
 /** The calls for delayed, repeating and transactional messages, which the schedulers keep. */
-import type { Delegation, Principal } from '../../model/access.ts';
-import type { Findings, ReviewQuery } from '../../model/delegations.ts';
+import type { Delegation, Principal } from '../../model/access/access.ts';
+import type { Findings, ReviewQuery } from '../../model/access/delegations.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { contentBytes, type MessageContent } from '../../model/message.ts';
 import {
@@ -9,7 +9,7 @@ import {
   REPEAT_NAME_CHARS_MAX,
   REPEATS_PER_PAGE_MAX,
   type RepeatTiming,
-} from '../../model/repeat.ts';
+} from '../../model/queues/repeat.ts';
 import {
   DEDUPLICATED_PER_REQUEST_MAX,
   DEDUPLICATION_ID_CHARS_MAX,
@@ -17,7 +17,7 @@ import {
   SCHEDULED_BATCH_BYTES_MAX,
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
-} from '../../model/schedule.ts';
+} from '../../model/queues/schedule.ts';
 import { call, type RepliesOf, type RequestsOf, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, need, onTopicId } from '../needs.ts';
 import {

@@ -1,9 +1,10 @@
 /** The calls for node settings, topic defaults and client quotas. */
-import { LIVENESS, livenessOf, type SettingChange, type SettingValue } from '../../model/live-settings.ts';
+
+import { HIDDEN } from '../../base/printable.ts';
+import type { Quota, QuotaChange } from '../../model/budgets/quota.ts';
+import { LIVENESS, livenessOf, type SettingChange, type SettingValue } from '../../model/metadata/live-settings.ts';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
-import { HIDDEN } from '../../model/printable.ts';
-import type { Quota, QuotaChange } from '../../model/quota.ts';
-import type { AlteredDefaults, DefaultsChange } from '../../model/topic-defaults.ts';
+import type { AlteredDefaults, DefaultsChange } from '../../model/topics/topic-defaults.ts';
 import { call, internalCall, type NoFields } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
 import { undoId } from '../shapes/common.ts';

@@ -1,10 +1,10 @@
 /** The calls that look up, describe and change topics. */
-import type { Principal } from '../../model/access.ts';
+import type { Principal } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
-import { type ConfigTextChange, TOPIC_SETTING_NAMES, type Topic } from '../../model/topic.ts';
+import { type ConfigTextChange, TOPIC_SETTING_NAMES, type Topic } from '../../model/topics/topic.ts';
 import { call, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, onTopic } from '../needs.ts';
 import { many, pair, partitionCount, topic, topicId, topicName, undoId } from '../shapes/common.ts';

@@ -1,6 +1,6 @@
 /** Shapes that several calls share: partitions, offsets, topics and assignments. */
-import { CODECS } from '../../model/batch.ts';
-import type { TopicPartitions as GroupPartitions } from '../../model/group.ts';
+
+import type { TopicPartitions as GroupPartitions } from '../../model/groups/group.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import {
   CLIENT_ID_CHARS_MAX,
@@ -9,7 +9,8 @@ import {
   WAIT_MS_MAX,
 } from '../../model/limits.ts';
 import { LINK_STATES, type MirrorLink } from '../../model/mirror/link.ts';
-import type { Topic, TopicSettings } from '../../model/topic.ts';
+import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { CODECS } from '../../records/batch.ts';
 import type { OffsetAt, TopicIdPartition } from '../topic-id-partition.ts';
 import {
   amount,

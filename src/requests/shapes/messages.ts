@@ -3,13 +3,13 @@
  * checksum is 0, because it is never stored. The numbers of a delivery travel as a row of integers.
  */
 
-import { BATCH_HEADER_BYTES } from '../../model/batch.ts';
-import { BatchBuilder } from '../../model/batch-builder.ts';
 import { contentBytes, type MessageContent } from '../../model/message.ts';
-import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
-import { copyOf, mayKeep } from '../../model/payload.ts';
-import type { Delivery } from '../../model/queue.ts';
-import { Records } from '../../model/record.ts';
+import { QUEUE_BATCH_MAX } from '../../model/queues/named-queue.ts';
+import type { Delivery } from '../../model/queues/queue.ts';
+import { BATCH_HEADER_BYTES } from '../../records/batch.ts';
+import { BatchBuilder } from '../../records/batch-builder.ts';
+import { copyOf, mayKeep } from '../../records/payload.ts';
+import { Records } from '../../records/record.ts';
 import type { Direction } from './direction.ts';
 import { type Fields, integer, list, type Shape, structOf, type ValidationContext, type ValueOf } from './shape.ts';
 

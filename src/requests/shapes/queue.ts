@@ -1,8 +1,8 @@
 /** Shapes that the calls for queues share. */
-import { isRecord } from '../../model/json.ts';
-import { QUEUE_BATCH_MAX } from '../../model/named-queue.ts';
-import type { RecordOrigin } from '../../model/plugins.ts';
-import type { QueueRef } from '../../model/queue.ts';
+import { isRecord } from '../../base/json.ts';
+import type { RecordOrigin } from '../../model/components/plugins.ts';
+import { QUEUE_BATCH_MAX } from '../../model/queues/named-queue.ts';
+import type { QueueRef } from '../../model/queues/queue.ts';
 import { clientId, partitionFields } from './common.ts';
 import { anyString, byField, integer, list, oneOf, type Shape, type ShapesOf, structOf } from './shape.ts';
 

@@ -1,8 +1,8 @@
 /** The JSON that the actions `offsets` and `adopt` of the call `restore` carry. Only the broker reads it. */
-import { isJson } from '../../model/json.ts';
+import { isJson } from '../../base/json.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { COPIED_LOGS } from '../../model/mirror/state.ts';
-import type { RestoredDocument, RestoredOffsets, RestoredState } from '../../model/restored-topics.ts';
+import type { RestoredDocument, RestoredOffsets, RestoredState } from '../../model/operations/restored-topics.ts';
 import { anyString, flag, integer, list, natural, optional, type Shape, struct, text } from './shape.ts';
 
 const all = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, 100_000);

@@ -3,10 +3,11 @@
  * without throwing. Unknown fields are rejected in requests, but ignored in responses so that newer brokers can add
  * them.
  */
+
+import { isRecord } from '../../base/json.ts';
+import { quoteShort } from '../../base/text.ts';
 import { type Fault, type FaultCode, fault, isFaultCode } from '../../model/faults.ts';
-import { isRecord } from '../../model/json.ts';
-import { quoteShort } from '../../model/text.ts';
-import { checkName, checkTopicSettings, type TopicSettings } from '../../model/topic.ts';
+import { checkName, checkTopicSettings, type TopicSettings } from '../../model/topics/topic.ts';
 
 /** Validation state for one frame: the error and the path of the invalid field. */
 export class ValidationContext {

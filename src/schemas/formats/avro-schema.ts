@@ -1,8 +1,8 @@
 /** Parses an Avro schema (specification 1.12) into linked types, and into a form that is the same for all its spellings. */
 
-import { decimalOf, ExactNumber, isRecord, parseExact } from '../../model/json.ts';
-import { stringOfInput } from '../../model/text.ts';
-import type { LogicalType } from '../../model/values/layout.ts';
+import { decimalOf, ExactNumber, isRecord, parseExact } from '../../base/json.ts';
+import { stringOfInput } from '../../base/text.ts';
+import type { LogicalType } from '../../records/values/layout.ts';
 import type { SchemaSource } from './format.ts';
 
 const PRIMITIVES = ['null', 'boolean', 'int', 'long', 'float', 'double', 'bytes', 'string'] as const;

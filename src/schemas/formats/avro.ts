@@ -1,7 +1,7 @@
 /** Avro schemas: checks and decodes payloads in the binary encoding. */
 import { isUtf8 } from 'node:buffer';
-import { stringifyExact } from '../../model/json.ts';
-import { type LayoutType, numberTypes } from '../../model/values/layout.ts';
+import { stringifyExact } from '../../base/json.ts';
+import { type LayoutType, numberTypes } from '../../records/values/layout.ts';
 import { compareAvro } from './avro-compatibility.ts';
 import { type AvroType, nameOf, parseAvro } from './avro-schema.ts';
 import { DEPTH_MAX, describeProblem, locateProblem, type SchemaFormat } from './format.ts';

@@ -1,5 +1,5 @@
 /** What the registry and the validator need from a schema language. */
-import type { Layout } from '../../model/values/layout.ts';
+import type { Layout } from '../../records/values/layout.ts';
 
 export interface SchemaSource {
   readonly text: string;

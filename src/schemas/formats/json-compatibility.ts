@@ -2,7 +2,7 @@
  * Decides whether one JSON Schema accepts everything that another does. The check is conservative: a change that it
  * cannot prove to be a relaxation counts as incompatible.
  */
-import { stringifyExact } from '../../model/json.ts';
+import { stringifyExact } from '../../base/json.ts';
 import { compareNumbers, isMultiple, isNumber, type JsonNumber } from './json-numbers.ts';
 import { compilePattern } from './json-pattern.ts';
 import { type Keywords, type Node, TYPES } from './json-schema.ts';

@@ -1,5 +1,5 @@
 /** Arithmetic on JSON numbers, which are decimal and of any size. */
-import { decimalOf, ExactNumber } from '../../model/json.ts';
+import { decimalOf, ExactNumber } from '../../base/json.ts';
 
 export type JsonNumber = number | ExactNumber;
 

@@ -6,8 +6,8 @@
 
 import { createRequire } from 'node:module';
 import { unescape as decodePercents } from 'node:querystring';
-import { ExactNumber, isRecord, parseExact } from '../../model/json.ts';
-import { stringOfInput } from '../../model/text.ts';
+import { ExactNumber, isRecord, parseExact } from '../../base/json.ts';
+import { stringOfInput } from '../../base/text.ts';
 import type { SchemaSource } from './format.ts';
 import { compareNumbers, isMultiple, isNumber, type JsonNumber, textOf } from './json-numbers.ts';
 import { compilePattern } from './json-pattern.ts';

@@ -1,7 +1,7 @@
 /** Compiles a linked JSON Schema with ajv, and adds what ajv lacks: decimal numbers, and schemas of any width. */
 import { Ajv2020, type ErrorObject, type FuncKeywordDefinition } from 'ajv/dist/2020.js';
 import formats from 'ajv-formats';
-import { ExactNumber, parseExact, stringifyExact } from '../../model/json.ts';
+import { ExactNumber, parseExact, stringifyExact } from '../../base/json.ts';
 import { describeProblem } from './format.ts';
 import { compareNumbers, isMultiple, isNumber, type JsonNumber, textOf } from './json-numbers.ts';
 import { compilePattern } from './json-pattern.ts';

@@ -1,6 +1,6 @@
 /** JSON Schema. */
 import { isUtf8 } from 'node:buffer';
-import { JSON_DEPTH_MAX, nestsTooDeep, parseExact, stringifyExact } from '../../model/json.ts';
+import { JSON_DEPTH_MAX, nestsTooDeep, parseExact, stringifyExact } from '../../base/json.ts';
 import { describeProblem, type SchemaFormat } from './format.ts';
 import { compareJsonSchemas } from './json-compatibility.ts';
 import { inPlace, LISTS, linkJsonSchema, MAPS, type Node, SINGLES } from './json-schema.ts';

@@ -6,7 +6,7 @@ import {
   type LayoutType,
   numberTypes,
   type ScalarKind,
-} from '../../model/values/layout.ts';
+} from '../../records/values/layout.ts';
 import { messagesIn } from './protobuf-file.ts';
 
 /** A field stands for the array or map that it is, and a string for a scalar type. */

@@ -1,6 +1,6 @@
 /** Converts options between their text and their wire format, so that both forms of a schema can be compared. */
 import protobuf from 'protobufjs';
-import { appendTo } from '../../model/collections.ts';
+import { appendTo } from '../../base/collections.ts';
 import { DEPTH_MAX } from './format.ts';
 import { camelCase, type Option, type OptionValue } from './protobuf-descriptor.ts';
 import { parseInteger } from './protobuf-parser.ts';

@@ -1,6 +1,6 @@
 /** Writes a linked Protobuf schema as `.proto` text. Schemas with the same meaning get the same text. */
 import { isUtf8 } from 'node:buffer';
-import { appendTo } from '../../model/collections.ts';
+import { appendTo } from '../../base/collections.ts';
 import {
   camelCase,
   type Element,

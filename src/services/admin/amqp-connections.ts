@@ -1,5 +1,5 @@
 /** Finds and ends the AMQP connections of all nodes. */
-import { CLUSTER } from '../../model/access.ts';
+import { CLUSTER } from '../../model/access/access.ts';
 import type { ConnectionDetails } from '../../model/amqp/reports.ts';
 import type { ClientQuery, ClientReport } from '../../requests/monitoring.ts';
 import { type Broker, nullIfRefused, type ShardRef } from './broker.ts';

@@ -7,8 +7,8 @@ import { type Static, type TObject, type TProperties, Type } from '@sinclair/typ
 import { Ajv } from 'ajv';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CallboardError } from '../../client/errors.ts';
-import { CLUSTER } from '../../model/access.ts';
-import type { Impact } from '../../model/impact.ts';
+import { CLUSTER } from '../../model/access/access.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import type { Broker } from './broker.ts';
 import type { Core } from './core.ts';
 import { schemaError } from './errors.ts';

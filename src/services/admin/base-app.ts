@@ -1,10 +1,10 @@
 /** What the HTTP APIs share: limits, headers, the origin check and JSON bodies. They have no socket: server.ts passes requests to them. */
 
 import { type FastifyInstance, fastify } from 'fastify';
-import { JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../../model/json.ts';
-import { jsonErrorLine } from '../../model/json-file.ts';
+import { JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../../base/json.ts';
+import { jsonErrorLine } from '../../base/json-file.ts';
+import { decodeText } from '../../base/text-file.ts';
 import { HTTP_HEADER_BYTES_MAX, MIB } from '../../model/limits.ts';
-import { decodeText } from '../../model/text-file.ts';
 import type { Core } from './core.ts';
 import { invalid, toApiError } from './errors.ts';
 import { checkSameOrigin } from './same-origin.ts';

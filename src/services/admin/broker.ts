@@ -3,11 +3,11 @@
 import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
-import type { Principal, ServiceSecurity } from '../../model/access.ts';
+import type { Principal, ServiceSecurity } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../../model/metadata/documents.ts';
-import type { ArchivePage, ArchiveQuery } from '../../model/remote.ts';
-import type { DocumentNamespace } from '../../model/state-kinds.ts';
+import type { DocumentNamespace } from '../../model/metadata/state-kinds.ts';
+import type { ArchivePage, ArchiveQuery } from '../../model/topics/remote.ts';
 import type { MonitorQuery, MonitorResults } from '../../requests/monitoring.ts';
 import type { ControlRequest, ReplyOf } from '../../requests/request.ts';
 import type { SchemaCall, SchemaCallResult } from '../../schemas/functions.ts';

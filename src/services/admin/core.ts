@@ -1,7 +1,7 @@
 /** The parts of the admin server that work without the HTTP framework. */
 import type { IncomingMessage } from 'node:http';
 import { CallboardError } from '../../client/errors.ts';
-import { CLUSTER } from '../../model/access.ts';
+import { CLUSTER } from '../../model/access/access.ts';
 import { Alerts } from './alerts/alerts.ts';
 import { type AdminHost, Broker, nullIfRefused } from './broker.ts';
 import { Lazy } from './lazy.ts';

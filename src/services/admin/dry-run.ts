@@ -1,6 +1,6 @@
 /** The field `dryRun` of the routes that drop or repeat messages. A DELETE has it in its query, and others in their body. */
 import { Type } from '@sinclair/typebox';
-import type { Impact } from '../../model/impact.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 
 export const DRY_RUN = {
   dryRun: Type.Boolean({ default: false, description: 'Return the impact, and change nothing.' }),

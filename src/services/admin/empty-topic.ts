@@ -1,9 +1,9 @@
 /** Deletes all records of a topic. The topic stays, with its settings, its consumers and its end offsets. */
 import { CallboardError } from '../../client/errors.ts';
-import { mayBeOwned } from '../../model/components.ts';
-import { droppedFor, handlesMessages, impactUnknown } from '../../model/dependents.ts';
+import { mayBeOwned } from '../../model/components/components.ts';
 import { id, type Offset } from '../../model/ids.ts';
-import type { Impact } from '../../model/impact.ts';
+import { droppedFor, handlesMessages, impactUnknown } from '../../model/operations/dependents.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import type { Broker } from './broker.ts';
 import { sum } from './monitoring/collect.ts';

@@ -1,7 +1,7 @@
 /** Maps errors to HTTP statuses and to the API's one error format. */
 import type { ErrorObject } from 'ajv';
 import { CallboardError } from '../../client/errors.ts';
-import { sectionOfError } from '../../model/error-sections.ts';
+import { sectionOfError } from '../../model/manual/error-sections.ts';
 import { ManagementError } from '../rabbitmq/errors.ts';
 
 export class ApiError extends Error {

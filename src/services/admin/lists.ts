@@ -1,6 +1,6 @@
 /** Searches, sorts and pages the lists of the admin API. */
 import { type Static, type TObject, Type } from '@sinclair/typebox';
-import { fieldsOfSort, SORT_PATTERN, sortItems } from '../../model/sort.ts';
+import { fieldsOfSort, SORT_PATTERN, sortItems } from '../../base/sort.ts';
 import { mapConcurrently } from './broker.ts';
 import { invalid } from './errors.ts';
 

@@ -3,6 +3,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { UNKNOWN_ADDRESS } from '../../base/address-range.ts';
 import { CallboardError } from '../../client/errors.ts';
 import {
   CLUSTER,
@@ -11,8 +12,7 @@ import {
   originOf as originOfSocket,
   type Principal,
   type ServiceSecurity,
-} from '../../model/access.ts';
-import { UNKNOWN_ADDRESS } from '../../model/address-range.ts';
+} from '../../model/access/access.ts';
 import type { Lazy } from './lazy.ts';
 import type { SingleSignOn } from './oidc/single-sign-on.ts';
 import type { SharedLogins } from './shared-logins.ts';

@@ -8,11 +8,11 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { appendTo } from '../../base/collections.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { appendTo } from '../../model/collections.ts';
+import type { Principal } from '../../model/access/principal.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { DocumentWrite, MetadataDocument } from '../../model/metadata/documents.ts';
-import type { Principal } from '../../model/principal.ts';
 import type { Broker } from './broker.ts';
 
 const NAMESPACE = 'logins';

@@ -1,12 +1,18 @@
 /** Checks the definitions of the `connectors` setting, and replaces `${NAME}` in them. */
-import { parseBackoff } from '../../model/backoff.ts';
-import { CONNECTOR_NAME, CONNECTOR_NAME_HELP, CONNECTORS_MAX, namesOfConnector } from '../../model/connectors.ts';
-import { compileFilter } from '../../model/filter/filter.ts';
-import { isRecord } from '../../model/json.ts';
-import { didYouMean } from '../../model/nearest.ts';
-import { HIDDEN } from '../../model/printable.ts';
-import { mergeQueueSettings } from '../../model/queue-settings.ts';
-import { quoteShort, stringOfInput } from '../../model/text.ts';
+
+import { isRecord } from '../../base/json.ts';
+import { didYouMean } from '../../base/nearest.ts';
+import { HIDDEN } from '../../base/printable.ts';
+import { quoteShort, stringOfInput } from '../../base/text.ts';
+import { compileFilter } from '../../filter/filter.ts';
+import {
+  CONNECTOR_NAME,
+  CONNECTOR_NAME_HELP,
+  CONNECTORS_MAX,
+  namesOfConnector,
+} from '../../model/components/connectors.ts';
+import { parseBackoff } from '../../model/queues/backoff.ts';
+import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
 import { oneOf, type Parser, text, time } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { type OptionTable, optional, required, type SinkKind, type SourceKind, topicName } from './kind.ts';

@@ -1,6 +1,6 @@
 /** Tries a connector's rule on sample messages. It reaches no other system and writes nothing. */
 import { isUtf8 } from 'node:buffer';
-import type { ConnectorSample, SampleOutput, SampleResult } from '../../model/connectors.ts';
+import type { ConnectorSample, SampleOutput, SampleResult } from '../../model/components/connectors.ts';
 import type { ActorContext } from '../../plugins/index.ts';
 import type { Engine } from './engine.ts';
 import { receivedOf } from './inbound.ts';

@@ -1,6 +1,6 @@
 /** What both directions of a running connector share: its rule, its sandbox and the context of its kind. */
 import { setTimeout } from 'node:timers/promises';
-import { namesOfConnector } from '../../model/connectors.ts';
+import { namesOfConnector } from '../../model/components/connectors.ts';
 import type { ActorContext } from '../../plugins/index.ts';
 import type { Settings } from '../../settings/settings.ts';
 import type { Definition } from './definition.ts';

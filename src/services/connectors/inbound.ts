@@ -1,7 +1,7 @@
 /** Passes the messages of a source through the rule to local topics. */
 import { ReceivedMessage } from '../../client/received-message.ts';
-import { JOB } from '../../model/job.ts';
-import { matchesTopic } from '../../model/plugins.ts';
+import { matchesTopic } from '../../model/components/plugins.ts';
+import { JOB } from '../../model/queues/job.ts';
 import type { SingletonContext } from '../../plugins/index.ts';
 import { toBuffer } from '../../plugins/worker/records.ts';
 import type { SingletonInternals } from '../../plugins/worker/singleton.ts';

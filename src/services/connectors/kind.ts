@@ -1,6 +1,5 @@
 /** What a kind of connector, such as `postgres` or `mqtt`, declares and implements. `kinds.ts` lists the kinds. */
-import { checkName, isInternal } from '../../model/topic.ts';
-import type { Layout } from '../../model/values/layout.ts';
+import { checkName, isInternal } from '../../model/topics/topic.ts';
 import type {
   ActorContext,
   OpenedPartition,
@@ -10,6 +9,7 @@ import type {
 } from '../../plugins/index.ts';
 import type { SingletonInternals } from '../../plugins/worker/singleton.ts';
 import type { OpenedInternals, SinkInternals, Version, WriterInternals } from '../../plugins/worker/sink.ts';
+import type { Layout } from '../../records/values/layout.ts';
 import type { Parser } from '../../settings/parsers.ts';
 import type { Settings } from '../../settings/settings.ts';
 

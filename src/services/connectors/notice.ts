@@ -1,7 +1,7 @@
 /** The content of a dead letter that only reports a message, because it cannot hold it. */
 import { ReceivedMessage } from '../../client/received-message.ts';
-import { OMITTED_HEADER } from '../../model/derived-topics.ts';
 import { KIB } from '../../model/limits.ts';
+import { OMITTED_HEADER } from '../../model/topics/derived-topics.ts';
 
 const NOTICE_KEY_BYTES_MAX = KIB;
 

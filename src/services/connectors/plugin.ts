@@ -1,5 +1,5 @@
 /** The plugin that runs one connector. Its options hold the definition as it was written. */
-import { type ConnectorTest, namesOfConnector } from '../../model/connectors.ts';
+import { type ConnectorTest, namesOfConnector } from '../../model/components/connectors.ts';
 import { type ActorContext, definePlugin, type Plugin } from '../../plugins/index.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { readDefinition } from './definition.ts';

@@ -1,13 +1,13 @@
 /** The records that a rule makes of messages. */
 import { isUtf8 } from 'node:buffer';
 import { ReceivedMessage } from '../../client/received-message.ts';
-import { ownHeadersOf } from '../../model/derived-topics.ts';
-import { DEAD_LETTER } from '../../model/properties.ts';
-import { Cursor } from '../../model/values/cursor.ts';
-import { memberTexts } from '../../model/values/json-value.ts';
-import { type Layout, schemaIdOf } from '../../model/values/layout.ts';
+import { ownHeadersOf } from '../../model/topics/derived-topics.ts';
 import type { ValueDecoder, ValueSchema } from '../../plugins/index.ts';
 import { isRetained } from '../../protocols/mqtt/records.ts';
+import { DEAD_LETTER } from '../../records/properties.ts';
+import { Cursor } from '../../records/values/cursor.ts';
+import { memberTexts } from '../../records/values/json-value.ts';
+import { type Layout, schemaIdOf } from '../../records/values/layout.ts';
 import { type ConnectorRecord, Refusal } from './kind.ts';
 import type { Expression, MapInput } from './map/expression.ts';
 

@@ -6,9 +6,9 @@
  * Within a partition, the offset says which message is later, and between partitions the timestamp.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { appendTo } from '../../model/collections.ts';
-import { DEAD_LETTER } from '../../model/properties.ts';
+import { appendTo } from '../../base/collections.ts';
 import type { ReceivedMessage, SinkContext, TopicReader } from '../../plugins/index.ts';
+import { DEAD_LETTER } from '../../records/properties.ts';
 import type { ConnectorRecord, Sink, WriteContext } from './kind.ts';
 import { RedrivenMessage } from './record.ts';
 

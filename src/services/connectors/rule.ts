@@ -1,7 +1,7 @@
 /** Applies a connector's `where`, `map` and `tombstoneKey` to messages. */
-import { OMITTED_HEADER } from '../../model/derived-topics.ts';
-import { DEAD_LETTER } from '../../model/properties.ts';
+import { OMITTED_HEADER } from '../../model/topics/derived-topics.ts';
 import type { ActorContext, ReceivedMessage, ValueDecoder } from '../../plugins/index.ts';
+import { DEAD_LETTER } from '../../records/properties.ts';
 import { type ConnectorRecord, Refusal } from './kind.ts';
 import { Expression } from './map/expression.ts';
 import type { Sandbox } from './map/sandbox.ts';

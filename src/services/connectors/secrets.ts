@@ -1,5 +1,5 @@
 /** Keeps a definition's secrets out of what is shown. */
-import { HIDDEN } from '../../model/printable.ts';
+import { HIDDEN } from '../../base/printable.ts';
 
 /** Replacing a shorter text would garble messages, and so reveal it. */
 const SECRET_CHARS_MIN = 3;

@@ -1,6 +1,6 @@
 /** Decides which messages pass a connector's `where`. */
-import { propertiesOf } from '../../model/filter/filter.ts';
-import { type Parsed, parseCondition } from '../../model/filter/parser.ts';
+import { propertiesOf } from '../../filter/filter.ts';
+import { type Parsed, parseCondition } from '../../filter/parser.ts';
 import type { ValueDecoder } from '../../plugins/index.ts';
 import { type ConnectorRecord, Refusal } from './kind.ts';
 

@@ -1,5 +1,7 @@
 /** Reads RabbitMQ's JSON objects, as they appear in request bodies and in definitions. Tools send numbers and flags as text too. */
 
+import { stringOfInput } from '../../base/text.ts';
+import { parseForeignHash } from '../../model/access/password-hash.ts';
 import {
   type AmqpChange,
   type Arguments,
@@ -8,8 +10,6 @@ import {
   QUEUE_TYPES,
   type VhostRecord,
 } from '../../model/amqp/management.ts';
-import { parseForeignHash } from '../../model/password-hash.ts';
-import { stringOfInput } from '../../model/text.ts';
 import { badRequest } from './errors.ts';
 import { isPattern } from './patterns.ts';
 import type { Permission } from './rules.ts';

@@ -1,5 +1,6 @@
 /** Reads a RabbitMQ definitions file, and decides without a broker what can be taken over. */
 
+import { stringOfInput } from '../../base/text.ts';
 import {
   type AmqpChange,
   isVhostName,
@@ -7,7 +8,6 @@ import {
   VHOST_RULE,
   type VhostRecord,
 } from '../../model/amqp/management.ts';
-import { stringOfInput } from '../../model/text.ts';
 import { checkSupported, exchangeArguments, queueArguments } from '../../protocols/amqp/arguments.ts';
 import { AmqpError } from '../../protocols/amqp/errors.ts';
 import { tableFromJson } from '../../protocols/amqp/json.ts';

@@ -1,7 +1,8 @@
 /** Applies a plan of definitions. It adds and replaces, never deletes, and can be repeated. */
+
+import { groupBy } from '../../base/collections.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { AmqpChange } from '../../model/amqp/management.ts';
-import { groupBy } from '../../model/collections.ts';
 import { isRefused, ManagementError } from './errors.ts';
 import type { DefinitionsPlan, Note, TopicPermission } from './import-plan.ts';
 import type { Management } from './management.ts';

@@ -1,11 +1,11 @@
 /** Purges or deletes an AMQP queue, or deletes an exchange, as an operation with a dry run. */
 
+import { printable } from '../../base/printable.ts';
 import { dropping, noting, type Run } from '../../client/operations/operation.ts';
 import { withUndo } from '../../client/operations/undo.ts';
-import { impactUnknown } from '../../model/dependents.ts';
-import { type Impact, NO_IMPACT } from '../../model/impact.ts';
-import { countText } from '../../model/impact-text.ts';
-import { printable } from '../../model/printable.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { countText } from '../../model/operations/impact-text.ts';
 import { missing } from './errors.ts';
 import type { Management } from './management.ts';
 

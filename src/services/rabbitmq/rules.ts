@@ -1,5 +1,5 @@
 /** The access rules that stand for RabbitMQ's permissions and user tags. */
-import { type AclRule, type Action, CLUSTER } from '../../model/access.ts';
+import { type AclRule, type Action, CLUSTER } from '../../model/access/access.ts';
 import { policyScope, vhostPrefix } from '../../model/amqp/mapping.ts';
 import { type NameSet, translate } from './patterns.ts';
 

@@ -2,7 +2,7 @@
  * RabbitMQ's view of users. Accounts and rules decide what a user may do. Documents keep the tags and patterns as they
  * were written, and count only while their rules exist.
  */
-import type { AclRule } from '../../model/access.ts';
+import type { AclRule } from '../../model/access/access.ts';
 import type { VhostListing } from '../../model/amqp/management.ts';
 import type { UserDescription } from '../../requests/calls/access.ts';
 import { missing } from './errors.ts';

@@ -1,7 +1,7 @@
 /** Lists, creates and deletes virtual hosts. */
 
 import { PLAIN_VHOST, type VhostListing, type VhostRecord } from '../../model/amqp/management.ts';
-import { protectedAmqpQueue, protectedTopic } from '../../model/protection.ts';
+import { protectedAmqpQueue, protectedTopic } from '../../model/operations/protection.ts';
 import { badRequest, missing } from './errors.ts';
 import type { Management } from './management.ts';
 import { Users } from './users.ts';

@@ -2,10 +2,10 @@
 
 import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
-import { committedIn } from '../../model/committed-batches.ts';
-import { compileQuery } from '../../model/filter/query.ts';
+import { compileQuery } from '../../filter/query.ts';
 import { MIB } from '../../model/limits.ts';
-import type { ArchivePage, ArchiveQuery, RemoteHead, RemoteRecords } from '../../model/remote.ts';
+import type { ArchivePage, ArchiveQuery, RemoteHead, RemoteRecords } from '../../model/topics/remote.ts';
+import { committedIn } from '../../records/committed-batches.ts';
 import { detach, sizeOf } from '../admin/messages/scan.ts';
 import { type DataObject, decodeBlock, hashKey, messagesIn, type Span, uint32s } from './format.ts';
 import type { RemoteReader } from './reader.ts';

@@ -1,5 +1,5 @@
 /** Downloads runs of adjacent blocks into the ring, one request per run, and verifies each block before its first use. */
-import type { Loan } from '../../model/remote.ts';
+import type { Loan } from '../../model/topics/remote.ts';
 import { type DownloadRing, type Extent, returnLoan } from './download-ring.ts';
 import { type Block, unframe } from './format.ts';
 import type { ObjectStore } from './stores/store.ts';

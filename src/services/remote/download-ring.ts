@@ -2,7 +2,7 @@
  * The memory that blocks are downloaded into. It is shared, so that shards copy records straight out of it, and it is
  * reused in a circle, so that a stream of downloads leaves no garbage.
  */
-import type { Loan } from '../../model/remote.ts';
+import type { Loan } from '../../model/topics/remote.ts';
 
 /** A shard that has not copied its records by then has probably crashed. If not, it learns that they are invalid. */
 const LOAN_MS_MAX = 5_000;

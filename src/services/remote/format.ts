@@ -13,10 +13,10 @@
 import { crc32c } from '@node-rs/crc32';
 import { PartitionStream } from '../../client/fetch/partition-stream.ts';
 import type { Message } from '../../client/message.ts';
-import { batchesIn, readNextOffset, readProducerId } from '../../model/batch.ts';
-import { isControl } from '../../model/control.ts';
 import { id } from '../../model/ids.ts';
-import type { RemoteHead, RemoteRecords } from '../../model/remote.ts';
+import type { RemoteHead, RemoteRecords } from '../../model/topics/remote.ts';
+import { batchesIn, readNextOffset, readProducerId } from '../../records/batch.ts';
+import { isControl } from '../../records/control.ts';
 import { type ByteRange, StoreError } from './stores/store.ts';
 
 /** Offsets from `base` up to, but not including, `end`. */

@@ -2,11 +2,11 @@
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { isFarFuture } from '../../core/log/partition/segment-age.ts';
-import { batchesIn, readMaxTimestamp, readNextOffset } from '../../model/batch.ts';
-import { termsOf } from '../../model/filter/query.ts';
+import { termsOf } from '../../filter/query.ts';
 import { id } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { OBJECT_BYTES, type RemoteHead, type RemoteRecords } from '../../model/remote.ts';
+import { OBJECT_BYTES, type RemoteHead, type RemoteRecords } from '../../model/topics/remote.ts';
+import { batchesIn, readMaxTimestamp, readNextOffset } from '../../records/batch.ts';
 import { type Block, type DataObject, encodeBlock, frame, hashKey, messagesIn, newestOf, uint32s } from './format.ts';
 import type { ByteRange } from './stores/store.ts';
 

@@ -6,7 +6,7 @@
 import { LRUCache } from 'lru-cache';
 import { id } from '../../model/ids.ts';
 import { KIB } from '../../model/limits.ts';
-import type { RemoteHead, RemoteResults } from '../../model/remote.ts';
+import type { RemoteHead, RemoteResults } from '../../model/topics/remote.ts';
 import { BlockCache } from './block-cache.ts';
 import { TransferBudget } from './budget.ts';
 import { DownloadRing } from './download-ring.ts';

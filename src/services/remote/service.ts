@@ -19,8 +19,8 @@ import {
   type RemoteKind,
   type RemoteRecords,
   remoteFault,
-} from '../../model/remote.ts';
-import type { Topic } from '../../model/topic.ts';
+} from '../../model/topics/remote.ts';
+import type { Topic } from '../../model/topics/topic.ts';
 import { type AdminHost, Broker, mapConcurrently } from '../admin/broker.ts';
 import { searchArchive } from './archive.ts';
 import { TransferBudget } from './budget.ts';

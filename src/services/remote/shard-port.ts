@@ -2,7 +2,7 @@
 
 import { CallChannel } from '../../../runtime/threads/call-channel.ts';
 import { failed } from '../../model/faults.ts';
-import type { RemoteCall, RemotePort } from '../../model/remote.ts';
+import type { RemoteCall, RemotePort } from '../../model/topics/remote.ts';
 import type { RemoteSettings } from '../../settings/remote.ts';
 import { returnLoan } from './download-ring.ts';
 

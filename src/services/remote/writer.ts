@@ -5,7 +5,7 @@
 
 import { randomBytes, randomUUID } from 'node:crypto';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
-import { OBJECT_BYTES, type RemoteHead, type Retention, type SyncCall } from '../../model/remote.ts';
+import { OBJECT_BYTES, type RemoteHead, type Retention, type SyncCall } from '../../model/topics/remote.ts';
 import { type DataObject, frame, type Index, newestOf, type Summary, totalBytes } from './format.ts';
 import { ObjectBuilder, type ReadPartition } from './object-builder.ts';
 import type { RemoteReader } from './reader.ts';

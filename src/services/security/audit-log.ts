@@ -2,8 +2,8 @@
 import { appendFileSync, closeSync, existsSync, fstatSync, openSync, readSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from '../../../runtime/ports.ts';
-import type { AuditEvent, Principal } from '../../model/access.ts';
-import { tryParseJson } from '../../model/json.ts';
+import { tryParseJson } from '../../base/json.ts';
+import type { AuditEvent, Principal } from '../../model/access/access.ts';
 import type { AuditEntry } from '../../requests/calls/access.ts';
 
 const FILE_BYTES_MAX = 4 * 1024 * 1024;

@@ -2,6 +2,7 @@
 
 import crypto, { randomBytes, randomUUID } from 'node:crypto';
 import { brokerDateNow, brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../base/address-range.ts';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_HASHES } from '../../client/network/scram-keys.ts';
 import { isNamed } from '../../core/access/bans.ts';
 import {
@@ -13,18 +14,24 @@ import {
   secretsOf,
 } from '../../core/access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
-import { type AclRule, type Ban, CLUSTER, type Principal, TOPIC_MODES, type TopicMode } from '../../model/access.ts';
-import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../model/address-range.ts';
-import type { DocumentWrite } from '../../model/metadata/documents.ts';
+import {
+  type AclRule,
+  type Ban,
+  CLUSTER,
+  type Principal,
+  TOPIC_MODES,
+  type TopicMode,
+} from '../../model/access/access.ts';
 import {
   formatScramHash,
   NO_PASSWORD,
   PASSWORD_HASH_RULE,
   parseForeignHash,
   parseScramHash,
-} from '../../model/password-hash.ts';
+} from '../../model/access/password-hash.ts';
+import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import { Refusal } from '../../model/refusal.ts';
-import { checkName } from '../../model/topic.ts';
+import { checkName } from '../../model/topics/topic.ts';
 import type { RequestOf } from '../../requests/request.ts';
 import type { Keyring } from '../../settings/keyring.ts';
 import { credentialOf, isLongSecret, type Passwords, SECRET_CHARS_MAX } from './passwords.ts';

@@ -1,6 +1,6 @@
 /** Entry point of the password hashing thread. The async `pbkdf2` would occupy the threads that write to disk. */
 import * as crypto from 'node:crypto';
-import type { ForeignHash } from '../../model/password-hash.ts';
+import type { ForeignHash } from '../../model/access/password-hash.ts';
 
 export const hashPassword = (parameters: Parameters<typeof crypto.pbkdf2Sync>): Uint8Array =>
   crypto.pbkdf2Sync(...parameters);

@@ -1,5 +1,5 @@
 /** Reads the answer of an HTTP login service. It understands the answers that EMQX's HTTP authenticator expects. */
-import type { Identity, LoginRule } from '../../model/access.ts';
+import type { Identity, LoginRule } from '../../model/access/access.ts';
 
 const ACTIONS: Readonly<Record<string, LoginRule['action']>> = { publish: 'write', subscribe: 'read', all: 'all' };
 /** The service has seen the client id, so its consent covers it. */

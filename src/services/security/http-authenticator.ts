@@ -6,7 +6,7 @@ import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { HttpClient } from '../../client/http/http-client.ts';
 import { loginRulesOf } from '../../core/access/login-rules.ts';
-import type { Authenticator, Credentials, Identity, Origin } from '../../model/access.ts';
+import type { Authenticator, Credentials, Identity, Origin } from '../../model/access/access.ts';
 import { Refusal } from '../../model/refusal.ts';
 import type { AuthSettings } from '../../settings/auth.ts';
 import { identityIn } from './http-answer.ts';

@@ -1,6 +1,6 @@
 /** The identity of a client that presents no credentials. */
 import { isUserName } from '../../core/access/rules.ts';
-import { ANONYMOUS, type Origin, type Principal } from '../../model/access.ts';
+import { ANONYMOUS, type Origin, type Principal } from '../../model/access/access.ts';
 import { type AuthSettings, checkMechanism } from '../../settings/auth.ts';
 
 /** Returns null if the client must log in. */

@@ -5,12 +5,12 @@ import { readFileSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { type CryptoKey, createLocalJWKSet, errors, type JWSHeaderParameters } from 'jose';
 import type { Logger } from '../../../runtime/ports.ts';
+import { parseJsonFile } from '../../base/json-file.ts';
+import { hideUrlSecrets } from '../../base/printable.ts';
+import { decodePem, decodeText } from '../../base/text-file.ts';
 import { fetchLimited } from '../../client/http/http-client.ts';
-import { parseJsonFile } from '../../model/json-file.ts';
 import { MIB } from '../../model/limits.ts';
-import { hideUrlSecrets } from '../../model/printable.ts';
 import { Refusal } from '../../model/refusal.ts';
-import { decodePem, decodeText } from '../../model/text-file.ts';
 
 export type SigningKey = KeyObject | CryptoKey | Uint8Array;
 /** Returns the keys that may have signed a token with this header. */

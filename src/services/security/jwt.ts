@@ -3,7 +3,7 @@
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose';
 import { brokerDateNow, brokerTime } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
-import { vouchesForEmail } from '../../model/email-claim.ts';
+import { vouchesForEmail } from '../../model/access/email-claim.ts';
 import { loginFailure, Refusal } from '../../model/refusal.ts';
 import type { AuthSettings } from '../../settings/auth.ts';
 import { JwtKeys } from './jwt-keys.ts';

@@ -15,7 +15,7 @@ import {
   type Origin,
   type Identity as OutsideIdentity,
   type Principal,
-} from '../../model/access.ts';
+} from '../../model/access/access.ts';
 import { loginFailure, Refusal } from '../../model/refusal.ts';
 import { type AuthSettings, checkMechanism } from '../../settings/auth.ts';
 import type { Keyring } from '../../settings/keyring.ts';

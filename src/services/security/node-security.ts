@@ -16,7 +16,7 @@ import {
   type Principal,
   type Resource,
   type ServiceSecurity,
-} from '../../model/access.ts';
+} from '../../model/access/access.ts';
 import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import { id } from '../../model/ids.ts';
 import { Refusal } from '../../model/refusal.ts';

@@ -3,9 +3,9 @@ import { hash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { ThreadPool } from '../../../runtime/threads/pool.ts';
 import { SCRAM_HASHES, scramHmac, scramKeys } from '../../client/network/scram-keys.ts';
 import type { Secrets } from '../../core/access/policy.ts';
-import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access.ts';
+import { SCRAM_MECHANISMS, type ScramMechanism } from '../../model/access/access.ts';
+import { parseForeignHash, type ScramCredential } from '../../model/access/password-hash.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
-import { parseForeignHash, type ScramCredential } from '../../model/password-hash.ts';
 import { Refusal } from '../../model/refusal.ts';
 import type { SaltedPassword } from '../../requests/calls/access.ts';
 

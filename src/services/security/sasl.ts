@@ -1,8 +1,8 @@
 /** The server's side of the SASL messages: PLAIN (RFC 4616), OAUTHBEARER (RFC 7628) and SCRAM (RFC 5802). */
 
 import { scramHash, scramHmac, xor } from '../../client/network/scram-keys.ts';
-import type { Credentials, ScramMechanism } from '../../model/access.ts';
-import type { ScramCredential } from '../../model/password-hash.ts';
+import type { Credentials, ScramMechanism } from '../../model/access/access.ts';
+import type { ScramCredential } from '../../model/access/password-hash.ts';
 import { loginFailure } from '../../model/refusal.ts';
 import { sameSecret } from './passwords.ts';
 

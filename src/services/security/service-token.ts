@@ -2,7 +2,7 @@
 
 import { createHmac } from 'node:crypto';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
-import type { Principal } from '../../model/access.ts';
+import type { Principal } from '../../model/access/access.ts';
 import { loginFailure } from '../../model/refusal.ts';
 import { sameSecret } from './passwords.ts';
 

@@ -4,9 +4,9 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:tls';
 import type { TlsFiles } from '../../../runtime/ports.ts';
+import { decodePem } from '../../base/text-file.ts';
 import { attachStream } from '../../client/network/tcp.ts';
 import type { Transport } from '../../client/ports.ts';
-import { decodePem } from '../../model/text-file.ts';
 
 /** Trusts the node's own certificate at any address, since it rarely names loopback. Others are verified as usual. */
 export function serviceTransport(files: TlsFiles): Transport {

@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { setTimeout } from 'node:timers/promises';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { type Account, secretsOf } from '../../core/access/policy.ts';
-import { type Origin, type Principal, SCRAM_MECHANISMS } from '../../model/access.ts';
+import { type Origin, type Principal, SCRAM_MECHANISMS } from '../../model/access/access.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import { type DocumentWrite, ERASE_HISTORY } from '../../model/metadata/documents.ts';

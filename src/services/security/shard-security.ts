@@ -2,8 +2,8 @@
 import type { ConnectionSecurity, SaslInput } from '../../../actors/requests/security.ts';
 import { CallChannel } from '../../../runtime/threads/call-channel.ts';
 import { AUTH_NAMESPACE, Policy } from '../../core/access/policy.ts';
-import type { AuditEvent, Credentials, Origin, Principal } from '../../model/access.ts';
-import { SASL_MECHANISMS } from '../../model/access.ts';
+import type { AuditEvent, Credentials, Origin, Principal } from '../../model/access/access.ts';
+import { SASL_MECHANISMS } from '../../model/access/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';

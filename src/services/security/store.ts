@@ -8,7 +8,7 @@ import {
 } from '../../../actors/metadata-cache/contract.ts';
 import type { System } from '../../../runtime/threads/system.ts';
 import { AUTH_NAMESPACE, Policy, type PolicyOptions } from '../../core/access/policy.ts';
-import type { Allowance } from '../../model/access.ts';
+import type { Allowance } from '../../model/access/access.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import { Refusal } from '../../model/refusal.ts';

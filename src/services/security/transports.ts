@@ -3,7 +3,7 @@
 import type { ListenOptions, ProxyOptions } from '../../../runtime/ports.ts';
 import { KIB } from '../../model/limits.ts';
 import { LISTENERS, PLAIN_TWINS, usesQuic } from '../../model/listeners.ts';
-import { ENVELOPE_BYTES, GRPC_METHODS, GRPC_SERVICE } from '../../model/rocketmq.ts';
+import { ENVELOPE_BYTES, GRPC_METHODS, GRPC_SERVICE } from '../../model/rocketmq/options.ts';
 import { tlsOf } from '../../settings/auth.ts';
 import { enabledListeners } from '../../settings/listeners.ts';
 import { splitList } from '../../settings/parsers.ts';

@@ -1,6 +1,12 @@
 /** Records what was acknowledged and processed in a chaos run, and checks it against the final log. */
 import { stripVTControlCharacters } from 'node:util';
-import type { ChaosAnomalies, ChaosExplanation, ChaosFault, ChaosOptions, ChaosReport } from '../../model/chaos.ts';
+import type {
+  ChaosAnomalies,
+  ChaosExplanation,
+  ChaosFault,
+  ChaosOptions,
+  ChaosReport,
+} from '../../model/operations/chaos.ts';
 
 /** The value of a message that the harness produces. */
 export const messageValue = (partition: number, sequence: number): string => `p${partition}-${sequence}`;

@@ -1,6 +1,6 @@
 /** The faults that a chaos run injects into nodes. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { FaultScenario } from '../../model/chaos.ts';
+import type { FaultScenario } from '../../model/operations/chaos.ts';
 import type { TestCluster } from '../cluster.ts';
 import { checkClocks } from './clocks.ts';
 import { checkFullDisks } from './full-disks.ts';

@@ -8,8 +8,8 @@ import {
   LINK_SCENARIOS,
   PLUGIN_RUN_SCENARIOS,
   PROGRAM_SCENARIOS,
-} from '../../model/chaos.ts';
-import { checkName } from '../../model/topic.ts';
+} from '../../model/operations/chaos.ts';
+import { checkName } from '../../model/topics/topic.ts';
 import { mayHavePlugins } from './setup.ts';
 
 /** The history is kept in memory. */

@@ -3,8 +3,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect, type Transport } from '../../client/index.ts';
 import { tcp } from '../../client/network/tcp.ts';
-import type { ChaosOptions, ChaosReport } from '../../model/chaos.ts';
 import { BATCH_BYTES_DEFAULT } from '../../model/limits.ts';
+import type { ChaosOptions, ChaosReport } from '../../model/operations/chaos.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
 import { History, unquoted } from './history.ts';

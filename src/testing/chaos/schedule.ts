@@ -1,6 +1,11 @@
 /** Injects the faults of a chaos run in turn. The seed decides their targets, their lengths and the pauses between them. */
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { type ChaosScenario, type FaultScenario, LINK_SCENARIOS, PROGRAM_SCENARIOS } from '../../model/chaos.ts';
+import {
+  type ChaosScenario,
+  type FaultScenario,
+  LINK_SCENARIOS,
+  PROGRAM_SCENARIOS,
+} from '../../model/operations/chaos.ts';
 import { CHECKS, ON_ALL_NODES, SCENARIOS } from './node-faults.ts';
 import { type Run, STALL_MS_MAX, STRAGGLER_MS } from './parts.ts';
 import { killPlugins } from './plugin/faults.ts';

@@ -1,8 +1,8 @@
 /** The settings of a chaos run's nodes, and the environment through which a program finds them. */
 import { readFileSync } from 'node:fs';
-import type { ChaosOptions } from '../../model/chaos.ts';
-import { didYouMean } from '../../model/nearest.ts';
-import { decodeText } from '../../model/text-file.ts';
+import { didYouMean } from '../../base/nearest.ts';
+import { decodeText } from '../../base/text-file.ts';
+import type { ChaosOptions } from '../../model/operations/chaos.ts';
 import { ConfigError, resolveSettings, thisMachine } from '../../settings/config.ts';
 import type { SettingKey, Settings } from '../../settings/settings.ts';
 import { readSettingsFile, type SettingsFile } from '../../settings/settings-file.ts';

@@ -2,9 +2,9 @@
 
 import { crc32c } from '@node-rs/crc32';
 import { FreeSpace } from '../../core/log/free-space.ts';
-import { BatchBuilder } from '../../model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
+import { BatchBuilder } from '../../records/batch-builder.ts';
 import type { ReplyOf, Request } from '../../requests/request.ts';
 import type { SimulatedCluster, Task } from './cluster.ts';
 import { fillDisks } from './faults.ts';

@@ -1,7 +1,7 @@
 /** Allows everything. Simulations pass it, because they have no main thread to verify logins. */
 import type { ConnectionSecurity } from '../../../actors/requests/security.ts';
 import { Policy } from '../../core/access/policy.ts';
-import { ANONYMOUS } from '../../model/access.ts';
+import { ANONYMOUS } from '../../model/access/access.ts';
 import { failed, ok } from '../../model/faults.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
 

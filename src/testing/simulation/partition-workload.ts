@@ -1,12 +1,12 @@
 /** The clients of one partition in the cluster simulation, and the checks on what they observe. */
 import { crc32c } from '@node-rs/crc32';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../../actors/partition/contract.ts';
-import { BATCH_HEADER_BYTES, batchesIn, readNextOffset } from '../../model/batch.ts';
-import { BatchBuilder } from '../../model/batch-builder.ts';
 import { id, type Offset, type PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
-import { Records } from '../../model/record.ts';
-import type { Topic } from '../../model/topic.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { BATCH_HEADER_BYTES, batchesIn, readNextOffset } from '../../records/batch.ts';
+import { BatchBuilder } from '../../records/batch-builder.ts';
+import { Records } from '../../records/record.ts';
 import type { Acks, ProduceRequest } from '../../requests/calls/produce.ts';
 import type { Request } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';

@@ -1,7 +1,7 @@
 /** One seed of the cluster simulation: load under faults, recovery, and a check of the logs with each node down in turn. */
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
-import type { TopicSettings } from '../../model/topic.ts';
+import type { TopicSettings } from '../../model/topics/topic.ts';
 import { SimulatedCluster, type Task } from './cluster.ts';
 import { chooseFaults, injectFaults, isPartial, type SimulatedFault } from './faults.ts';
 import { checkFullDisks, partitionUser } from './full-disks.ts';

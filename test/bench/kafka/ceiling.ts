@@ -5,8 +5,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
-import { assert } from '../../../src/model/assert.ts';
-import { hasValidCrc } from '../../../src/model/batch.ts';
+import { assert } from '../../../src/base/assert.ts';
 import { FRAME_BYTES_MAX } from '../../../src/model/limits.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
@@ -27,6 +26,7 @@ import {
 } from '../../../src/protocols/kafka/codec/frame.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { Writer } from '../../../src/protocols/kafka/codec/writer.ts';
+import { hasValidCrc } from '../../../src/records/batch.ts';
 import { JOURNAL_RING_BYTES, RingFile } from '../ceiling-log.ts';
 import { Partition } from '../ceiling-partition.ts';
 import { type Client, type Send, serve } from '../ceiling-server.ts';

@@ -4,9 +4,9 @@ import { fileURLToPath } from 'node:url';
 import kafkajs from 'kafkajs';
 import { crc32c } from '../../../src/client/checksum.ts';
 import { connect } from '../../../src/client/index.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';
 

@@ -1,7 +1,7 @@
 /** MQTT clients while a node of three is killed. */
 import test from 'ava';
 import { connect, type MqttClient } from 'mqtt';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { LONG, sized } from '../../support/long.ts';
 import { persistent, Wire, willOf } from '../../support/mqtt-wire.ts';
 import { startCluster } from '../../support/start.ts';

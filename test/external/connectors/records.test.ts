@@ -2,7 +2,7 @@
 import { pathToFileURL } from 'node:url';
 import test from 'ava';
 import avsc from 'avsc';
-import { compileFilter } from '../../../src/model/filter/filter.ts';
+import { compileFilter } from '../../../src/filter/filter.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { duckdb, folderFor } from '../../support/connectors/peers.ts';

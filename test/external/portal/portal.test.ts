@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import anyTest from 'ava';
 import fc from 'fast-check';
 import { connect, UnrecoverableError } from '../../../src/client/index.ts';
-import { webPathOf } from '../../../src/model/manual.ts';
+import { webPathOf } from '../../../src/model/manual/manual.ts';
 import { sectionOfPage } from '../../../src/portal/help.ts';
 import { indentJson } from '../../../src/portal/messages/decode.ts';
 import { open, subscribe } from '../../support/amqp/harness.ts';

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { crc32c } from '../../../src/client/checksum.ts';
 import { type Client, connect, type Producer } from '../../../src/client/index.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { append } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { TestNode } from '../../support/node.ts';

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import test from 'ava';
+import { checkedText } from '../../../src/base/checked-text.ts';
 import { connect } from '../../../src/client/index.ts';
-import { checkedText } from '../../../src/model/checked-text.ts';
 import { startNode } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import type { Message } from 'amqplib';
 import test from 'ava';
-import type { AppContent } from '../../../src/model/app.ts';
+import type { AppContent } from '../../../src/model/budgets/app.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';

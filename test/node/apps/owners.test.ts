@@ -1,6 +1,6 @@
 /** A name has one owner, also if the broker derives or assigns it. */
 import test from 'ava';
-import type { AppContent } from '../../../src/model/app.ts';
+import type { AppContent } from '../../../src/model/budgets/app.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { persistent } from '../../support/mqtt-wire.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';

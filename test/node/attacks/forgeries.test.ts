@@ -2,10 +2,8 @@
 
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { writeInt16, writeInt32 } from '../../../src/base/bytes.ts';
 import { compress } from '../../../src/compression/compression.ts';
-import { TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
@@ -22,6 +20,8 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { pushTelemetry } from '../../../src/protocols/kafka/calls/push-telemetry.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { TRANSACTIONAL_FLAG } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { attacks, SMALL, type Target, targetOf } from '../../support/attacks/target.ts';
 import { bodiesOf, withBadLengths } from '../../support/kafka/bad-lengths.ts';
 import { calls } from '../../support/kafka/calls.ts';

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import anyTest from 'ava';
 import { restoreTopics } from '../../../src/backup/restore-topics.ts';
-import { batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
+import { batchesIn, readBaseOffset } from '../../../src/records/batch.ts';
 import {
   backup,
   contentsOf,

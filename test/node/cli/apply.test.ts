@@ -7,7 +7,7 @@ import anyTest from 'ava';
 import fc from 'fast-check';
 import { cli } from '../../../src/cli/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import { parseScramHash } from '../../../src/model/password-hash.ts';
+import { parseScramHash } from '../../../src/model/access/password-hash.ts';
 import { parseYaml, stringifyYaml } from '../../../src/settings/yaml-file.ts';
 import { EXAMPLE, folder, MORE, PASSWORD, source, start, target } from '../../support/cli/apply.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';

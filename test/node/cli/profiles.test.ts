@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import anyTest from 'ava';
 import { cli } from '../../../src/cli/index.ts';
 import { GIB } from '../../../src/model/limits.ts';
-import { KAFKA_NAMES } from '../../../src/model/topic-setting-text.ts';
+import { KAFKA_NAMES } from '../../../src/model/topics/topic-setting-text.ts';
 import { topicConfigs } from '../../../src/protocols/kafka/config/configs.ts';
 import { resolveSettings } from '../../../src/settings/config.ts';
 import { settingDescriptions } from '../../../src/settings/settings.ts';

@@ -2,8 +2,6 @@
 import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
 import { apiVersions } from '../../../src/protocols/kafka/calls/api-versions.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
@@ -16,6 +14,8 @@ import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { inProcessNode } from '../../support/kafka/own-node.ts';
 import {
   append,

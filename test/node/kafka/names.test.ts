@@ -1,13 +1,13 @@
 /** Names of `Object.prototype` members, such as `__proto__`, get no special treatment in Kafka requests. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { describeConfigs } from '../../../src/protocols/kafka/calls/describe-configs.ts';
 import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incremental-alter-configs.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { append, fetched, newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { type RunningNode, startNode } from '../../support/start.ts';

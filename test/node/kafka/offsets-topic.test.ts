@@ -2,7 +2,7 @@
 import test from 'ava';
 import kafkajs from 'kafkajs';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
-import { OFFSETS_TOPIC } from '../../../src/model/offsets-topic.ts';
+import { OFFSETS_TOPIC } from '../../../src/model/topics/offsets-topic.ts';
 import { deleteGroups } from '../../../src/protocols/kafka/calls/delete-groups.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';

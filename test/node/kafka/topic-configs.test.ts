@@ -1,7 +1,7 @@
 /** Kafka's topic configs are accepted over their whole range, stored, and returned as given. */
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
-import { isCompacted, mayExpire, TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { isCompacted, mayExpire, TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { configSources } from '../../../src/protocols/kafka/config/configs.ts';

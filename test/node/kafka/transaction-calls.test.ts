@@ -1,8 +1,8 @@
 /** Raw requests for transaction versions 1 and 2 (KIP-890): fencing, delayed requests and isolation. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { writeInt16, writeInt32 } from '../../../src/base/bytes.ts';
 import { connect } from '../../../src/client/index.ts';
-import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
 import { WAIT_MS_MAX } from '../../../src/model/limits.ts';
 import { addOffsetsToTxn } from '../../../src/protocols/kafka/calls/add-offsets-to-txn.ts';
 import { addPartitionsToTxn } from '../../../src/protocols/kafka/calls/add-partitions-to-txn.ts';

@@ -3,12 +3,12 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { connect } from '../../../src/client/index.ts';
-import { CODECS, readBaseTimestamp, readMaxTimestamp } from '../../../src/model/batch.ts';
-import { checkBatch } from '../../../src/model/batch-check.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { CODECS, readBaseTimestamp, readMaxTimestamp } from '../../../src/records/batch.ts';
+import { checkBatch } from '../../../src/records/batch-check.ts';
 import { datedBatch } from '../../support/batches.ts';
 import { inProcessNode } from '../../support/kafka/own-node.ts';
 import { append, fetched, newName } from '../../support/kafka/requests.ts';

@@ -4,7 +4,7 @@ import test from 'ava';
 import kafkajs from 'kafkajs';
 import mqtt from 'mqtt';
 import { connect } from '../../../src/client/index.ts';
-import type { BatchProducer } from '../../../src/model/batch.ts';
+import type { BatchProducer } from '../../../src/records/batch.ts';
 import { append, batch, newTopic } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';
 import { callboard, freePort, TestNode } from '../../support/node.ts';

@@ -2,7 +2,7 @@
 import { connect } from 'node:http2';
 import test, { type ExecutionContext } from 'ava';
 import { HANDLERS } from '../../../actors/rocketmq/remoting/handlers.ts';
-import type { GrpcMethod } from '../../../src/model/rocketmq.ts';
+import type { GrpcMethod } from '../../../src/model/rocketmq/options.ts';
 import type { Type } from '../../../src/protocols/rocketmq/grpc/protobuf.ts';
 import { METHODS } from '../../../src/protocols/rocketmq/grpc/schema.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';

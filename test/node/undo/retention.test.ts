@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import anyTest from 'ava';
 import { connect } from '../../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import { recordsIn, runCli, site } from '../../support/mirror/support.ts';
 import { TestNode } from '../../support/node.ts';
 import { until } from '../../support/until.ts';

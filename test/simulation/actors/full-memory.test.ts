@@ -2,12 +2,12 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Packet } from 'mqtt-packet';
 import { crc32c } from '../../../src/client/checksum.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { HeapAccount, HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapAccount, HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { GIB, MIB } from '../../../src/model/limits.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { planMemory } from '../../../src/settings/memory.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';

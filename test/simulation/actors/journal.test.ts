@@ -5,10 +5,10 @@ import { makeJournal } from '../../../actors/journal/journal.ts';
 import { ENTRY_BYTES, type Entry, INDEX_SEED, writeEntry } from '../../../src/core/log/format/entry.ts';
 import { parseJournalName } from '../../../src/core/log/format/paths.ts';
 import { GroupWriter } from '../../../src/core/log/format/write-group.ts';
-import { readCrc } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../src/model/limits.ts';
+import { readCrc } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;

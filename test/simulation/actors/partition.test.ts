@@ -3,10 +3,10 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { CREDIT_BYTES, NOTICE_BYTES } from '../../../actors/messaging/credit.ts';
 import { compress } from '../../../src/compression/compression.ts';
-import { CODECS } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type Offset, type ProducerEpoch, type ProducerId, type Timestamp } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
+import { CODECS } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { batch, StorageWorld } from '../../support/storage-world.ts';
 
 const P = 64;

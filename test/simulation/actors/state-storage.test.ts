@@ -2,7 +2,7 @@
 import test from 'ava';
 import { id } from '../../../src/model/ids.ts';
 import { ERASE_HISTORY, type MetadataDocument } from '../../../src/model/metadata/documents.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
 import { coordinator, StorageNode } from '../../support/actors/state-storage-world.ts';
 import { sized } from '../../support/long.ts';

@@ -1,9 +1,10 @@
 /** An AMQP 0-9-1 client for the simulation. Each channel has a connection of its own, and any error closes both. */
-import { textHeader } from '../../../src/model/properties.ts';
-import type { RecordHeader } from '../../../src/model/record.ts';
+
 import { decodeMethod, FRAME, FrameWriter, PROTOCOL_HEADER } from '../../../src/protocols/amqp/frames.ts';
 import { type FieldType, METHODS, type Method, type MethodName } from '../../../src/protocols/amqp/methods.ts';
 import { EMPTY, Reader } from '../../../src/protocols/amqp/wire.ts';
+import { textHeader } from '../../../src/records/properties.ts';
+import type { RecordHeader } from '../../../src/records/record.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { Connection } from '../cluster/connection.ts';
 import type { Run } from '../cluster/run.ts';

@@ -2,8 +2,8 @@
 
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { produceRequest } from '../../support/kafka/requests.ts';
 import { openQueue } from '../disks/amqp-operations.ts';

@@ -3,7 +3,7 @@ import test from 'ava';
 import { ITEMS_PER_STEP } from '../../../actors/amqp/coordinator/in-steps.ts';
 import type { NodeInit } from '../../../actors/node.ts';
 import { Cell } from '../../../runtime/kernel/cell.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
 import { Channel, lengthOf } from './client.ts';

@@ -6,6 +6,8 @@
 import { StateRecords } from '../../../src/backup/state-logs.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import type { GroupRecord } from '../../../src/core/group/record.ts';
+import { id, type Offset, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import {
   batchesIn,
   readBaseOffset,
@@ -14,10 +16,8 @@ import {
   readNextOffset,
   readRecordCount,
   stampBatch,
-} from '../../../src/model/batch.ts';
-import { isControl } from '../../../src/model/control.ts';
-import { id, type Offset, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+} from '../../../src/records/batch.ts';
+import { isControl } from '../../../src/records/control.ts';
 import type { Cut, LogId } from '../../../src/requests/calls/backups.ts';
 import type { Request } from '../../../src/requests/request.ts';
 import type { SimulatedClient } from '../../../src/testing/simulation/client.ts';

@@ -1,14 +1,14 @@
 /** Scripted steps and skews of the clocks, with the real time that the broker waits before it follows a step. */
 import test, { type ExecutionContext } from 'ava';
 import { crc32c } from '../../../src/client/checksum.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import { JOB } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { headerNumber, PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
-import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { JOB } from '../../../src/model/queues/job.ts';
+import type { Delivery, QueueRef } from '../../../src/model/queues/queue.ts';
+import { REPEAT_HEADER } from '../../../src/model/queues/repeat.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { headerNumber, PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { Channel } from '../amqp/client.ts';

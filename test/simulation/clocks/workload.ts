@@ -1,10 +1,10 @@
 /** The clock workload: whatever the wall clocks do, nothing expires or is due early, and no timer stalls. */
 import { crc32c } from '../../../src/client/checksum.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Delivery, QueueRef } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { CLOCK_FAULTS } from '../../../src/testing/simulation/clock-faults.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';

@@ -1,7 +1,7 @@
 /** The room that a cluster node keeps for a failover. */
 import test from 'ava';
 import type { NodeInit } from '../../../actors/node.ts';
-import type { HeapAccount } from '../../../src/model/heap-account.ts';
+import type { HeapAccount } from '../../../src/model/budgets/heap-account.ts';
 import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
 
 test('survivors use the room for a failover until the failed node leads again', (t) => {

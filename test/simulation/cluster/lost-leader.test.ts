@@ -1,6 +1,6 @@
 /** Kafka Metadata responses during a leader failover, in simulated time. */
 import test from 'ava';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Broker } from '../../../src/protocols/kafka/service.ts';
 import { describePartition, listedBrokers } from '../../../src/protocols/kafka/topology.ts';

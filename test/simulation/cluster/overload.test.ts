@@ -1,6 +1,6 @@
 /** Nodes that respond more slowly than the failure timeout still complete a failover. */
 import test from 'ava';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { sized } from '../../support/long.ts';
 import { Channel, contentsOf } from '../amqp/client.ts';

@@ -1,8 +1,8 @@
 /** Native fetches that name a rack, at node 2 of a simulated cluster whose leader is node 1. */
 import test from 'ava';
-import { batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { batchesIn, readBaseOffset } from '../../../src/records/batch.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { Scenario } from '../../support/replication/scenario.ts';

@@ -3,7 +3,7 @@ import test from 'ava';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { id, type NodeId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { hasLeft } from '../../../src/model/metadata/replicas.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { batchOf } from '../../support/client/world.ts';

@@ -1,7 +1,7 @@
 /** What the clients of one cluster workload share: the cluster, the phase of the run, and what they have checked. */
 import type { Network } from '../../../runtime/ports.ts';
 import type { SeededRandom } from '../../../runtime/simulated/random.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 

@@ -11,7 +11,7 @@
 
 import { hash } from 'node:crypto';
 import type { NodeInit } from '../../../actors/node.ts';
-import { HEAP_KINDS, HeapBudget, type HeapKind } from '../../../src/model/heap-account.ts';
+import { HEAP_KINDS, HeapBudget, type HeapKind } from '../../../src/model/budgets/heap-account.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
 import { CLOCK_FAULTS } from '../../../src/testing/simulation/clock-faults.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';

@@ -1,6 +1,6 @@
 /** A message that crashes its consumer must not take the rest of its batch with it. Simulated time. */
 import test from 'ava';
-import type { QueueSettings } from '../../../src/model/queue.ts';
+import type { QueueSettings } from '../../../src/model/queues/queue.ts';
 import { QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 
 const LEASE_MS = 5_000;

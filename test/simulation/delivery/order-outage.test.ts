@@ -7,7 +7,7 @@ import type { Address, Message } from '../../../runtime/actor.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
 import { id, type NodeId, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import type { QueueReply, SingleQueueRequest } from '../../../src/requests/calls/queues.ts';
 import { content, valuesOf } from '../../support/delivery/queue-node.ts';
 import { Scenario } from '../../support/replication/scenario.ts';

@@ -10,14 +10,14 @@ import {
 } from '../../../src/core/delivery/order.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
-import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { recordBytesMax } from '../../../src/model/batch-builder.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { textHeader } from '../../../src/model/properties.ts';
-import { Records } from '../../../src/model/record.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/records/batch.ts';
+import { recordBytesMax } from '../../../src/records/batch-builder.ts';
+import { textHeader } from '../../../src/records/properties.ts';
+import { Records } from '../../../src/records/record.ts';
 import { content, NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 
 function setUp(partitions: number, settings: Partial<TopicSettings> = {}, node = new QueueNode()) {

@@ -4,12 +4,12 @@ import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { coordinatorAddress } from '../../../actors/coordinator/contract.ts';
 import { queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { DEAD_LETTER, headerText } from '../../../src/model/properties.ts';
-import { coordinatorOfScope, type QueueSettings, RELOCATION_LOG } from '../../../src/model/queue.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import { coordinatorOfScope, type QueueSettings, RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
+import { DEAD_LETTER, headerText } from '../../../src/records/properties.ts';
 import { content, NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 import { HOST } from '../address.ts';
 

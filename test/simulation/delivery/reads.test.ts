@@ -3,11 +3,11 @@
 import test from 'ava';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { VHOST_TOPIC_MARK } from '../../../src/model/amqp/mapping.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { content, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 
 const COMMITS = 100;

@@ -3,7 +3,7 @@ import test from 'ava';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import type { QueueEnvironment } from '../../../src/core/delivery/queue.ts';
 import { QueueState } from '../../../src/core/delivery/queue-state.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 

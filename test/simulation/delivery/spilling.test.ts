@@ -6,19 +6,19 @@ import { partitionAddress } from '../../../actors/partition/contract.ts';
 import { queueCoordinatorAddress } from '../../../actors/queue-coordinator/contract.ts';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { segmentPath } from '../../../src/core/log/format/paths.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { DEAD_LETTER, headerText, PROPERTY } from '../../../src/model/properties.ts';
 import {
   coordinatorOfPartition,
   coordinatorOfScope,
   type Delivery,
   type QueueSettings,
   RELOCATION_LOG,
-} from '../../../src/model/queue.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
-import { type CoordinatorTraces, TRACE_COMMAND } from '../../../src/model/trace.ts';
+} from '../../../src/model/queues/queue.ts';
+import { type CoordinatorTraces, TRACE_COMMAND } from '../../../src/model/queues/trace.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
+import { DEAD_LETTER, headerText, PROPERTY } from '../../../src/records/properties.ts';
 import { content, NODE, QueueNode, valuesOf } from '../../support/delivery/queue-node.ts';
 import { sized } from '../../support/long.ts';
 import { seedsUpTo } from '../../support/seeds.ts';

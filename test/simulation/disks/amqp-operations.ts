@@ -1,7 +1,7 @@
 /** The AMQP operations of the table of waits. */
 
 import assert from 'node:assert/strict';
-import { textHeader } from '../../../src/model/properties.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { Channel, type Delivery } from '../amqp/client.ts';
 import { type Operation, PATIENCE_MS, type Site } from './site.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { CrashKind } from '../../../runtime/simulated/disk.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { sized } from '../../support/long.ts';
 import { Link, persistent, Session } from '../mqtt/client.ts';

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { partitionFolder } from '../../../src/core/log/format/paths.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
-import { ERASE_WITHIN_MS_MIN as BOUND_MS } from '../../../src/model/topic.ts';
+import { ERASE_WITHIN_MS_MIN as BOUND_MS } from '../../../src/model/topics/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
 import { Broker } from '../queues/broker.ts';

@@ -1,5 +1,5 @@
 /** The rule that the simulated Kafka clients check on each Fetch response. */
-import { batchesIn, readBaseOffset, readEpoch } from '../../../src/model/batch.ts';
+import { batchesIn, readBaseOffset, readEpoch } from '../../../src/records/batch.ts';
 
 /** Describes a batch of a later leader epoch than the request named, which clients would take for a truncation. */
 export function breachOfEpoch(named: number, records: Uint8Array | null | undefined): string | null {

@@ -4,12 +4,12 @@
  */
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { kafkaSessionFactory } from '../../../actors/listener/kafka.ts';
-import { batchesIn, readBaseOffset, readNextOffset } from '../../../src/model/batch.ts';
 import { id } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batchesIn, readBaseOffset, readNextOffset } from '../../../src/records/batch.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { fetchRequest } from '../../support/kafka/requests.ts';
 import type { Run } from '../cluster/run.ts';

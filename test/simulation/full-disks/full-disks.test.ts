@@ -1,7 +1,7 @@
 /** Scripted cases of full disks. The workload `full-disks` tries the same clients after random faults. */
 import test, { type ExecutionContext } from 'ava';
-import { RESULT_PARTITIONS } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { RESULT_PARTITIONS } from '../../../src/model/queues/job.ts';
 import { SimulatedCluster, type SimulatedClusterOptions, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { fillDisks } from '../../../src/testing/simulation/faults.ts';
 import { checkFullDisks, partitionUser } from '../../../src/testing/simulation/full-disks.ts';

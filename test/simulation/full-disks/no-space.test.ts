@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, connect, type Transport } from '../../../src/client/index.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { coordinatorOfScope, type QueueRef } from '../../../src/model/queue.ts';
+import { coordinatorOfScope, type QueueRef } from '../../../src/model/queues/queue.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { fillDisks } from '../../../src/testing/simulation/faults.ts';

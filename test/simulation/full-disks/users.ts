@@ -1,7 +1,8 @@
 /** What the clients of each protocol must still be able to do while all disks are full. */
-import { RESULT_PARTITIONS } from '../../../src/model/job.ts';
+
 import { MIB } from '../../../src/model/limits.ts';
-import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
+import { RESULT_PARTITIONS } from '../../../src/model/queues/job.ts';
+import type { Delivery, QueueRef } from '../../../src/model/queues/queue.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { DiskUser } from '../../../src/testing/simulation/full-disks.ts';

@@ -5,12 +5,12 @@
 import test, { type ExecutionContext } from 'ava';
 import { SchedulerCalls } from '../../../actors/scheduler/calls.ts';
 import { Tenure } from '../../../actors/scheduler/tenure.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { shortCrc32c } from '../../../src/model/crc.ts';
+import { shortCrc32c } from '../../../src/base/crc.ts';
 import { id } from '../../../src/model/ids.ts';
-import { JOB, RESULT_PARTITIONS } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
+import { JOB, RESULT_PARTITIONS } from '../../../src/model/queues/job.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { SchedulingRequest } from '../../../src/requests/calls/scheduling.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';

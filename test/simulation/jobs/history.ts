@@ -1,7 +1,7 @@
 /** What the clients have seen of each job, and its check against the results and dead letters. Times are Unix ms. */
-import { JOB, type JobOutcome } from '../../../src/model/job.ts';
-import { headerText } from '../../../src/model/properties.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
+import { JOB, type JobOutcome } from '../../../src/model/queues/job.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
+import { headerText } from '../../../src/records/properties.ts';
 import type { Run } from '../cluster/run.ts';
 import { textOf } from '../queues/broker.ts';
 

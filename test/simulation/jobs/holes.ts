@@ -1,7 +1,7 @@
 /** Cancels messages far ahead of a partition queue's window. Checks that they stay cancelled, and that no other is lost. */
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Broker } from '../queues/broker.ts';
 

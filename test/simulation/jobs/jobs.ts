@@ -2,12 +2,13 @@
  * Adds, works on, finds, cancels and retries jobs. Several calls compete for some ids, some calls are repeated as if their
  * response was lost, and some are given up. history.ts has the checks.
  */
-import { JOB, RESULT_PARTITIONS, resultsTopicOf } from '../../../src/model/job.ts';
+
 import { MIB } from '../../../src/model/limits.ts';
-import { deadLetterTopicOf } from '../../../src/model/named-queue.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { HeldMessage } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { JOB, RESULT_PARTITIONS, resultsTopicOf } from '../../../src/model/queues/job.ts';
+import { deadLetterTopicOf } from '../../../src/model/queues/named-queue.ts';
+import type { HeldMessage } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { type Broker, textOf } from '../queues/broker.ts';
 import { checkJobs, Job, SLACK_MS } from './history.ts';

@@ -1,11 +1,11 @@
 /** A cluster keeps exactly the latest finished jobs while its nodes crash, without any lookup by a client. */
 import test from 'ava';
 import { id, type PartitionId, type PartitionIndex } from '../../../src/model/ids.ts';
-import { resultsTopicOf } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { deadLetterTopicOf } from '../../../src/model/named-queue.ts';
-import type { QueueSettings } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { resultsTopicOf } from '../../../src/model/queues/job.ts';
+import { deadLetterTopicOf } from '../../../src/model/queues/named-queue.ts';
+import type { QueueSettings } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
 import { Broker, textOf } from '../queues/broker.ts';

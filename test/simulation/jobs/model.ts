@@ -4,8 +4,8 @@
  */
 import type { NodeInit } from '../../../actors/node.ts';
 import type { Jobs, RunningJob } from '../../../src/client/index.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
-import { JOB } from '../../../src/model/job.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
+import { JOB } from '../../../src/model/queues/job.ts';
 import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
 import { chooseFaults, injectFaults, type SimulatedFault } from '../../../src/testing/simulation/faults.ts';
 import { seededShards } from '../../../src/testing/simulation/shards.ts';

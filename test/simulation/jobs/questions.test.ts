@@ -1,6 +1,6 @@
 /** A question about one job or message reads what its answer holds, however long the log is. */
 import test, { type ExecutionContext } from 'ava';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
 import { startFault } from '../../../src/testing/simulation/faults.ts';
 import { Programs } from './programs.ts';

@@ -8,7 +8,7 @@ import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts'
 import { MIB } from '../../../src/model/limits.ts';
 import type { MirrorResults } from '../../../src/model/mirror/reports.ts';
 import type { MirrorAction, MirrorOptions } from '../../../src/model/mirror/spec.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { SimulatedClient } from '../../../src/testing/simulation/client.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';

@@ -3,11 +3,11 @@
  * topics one by one among the faults, while it serves a queue and delayed messages of its own. No unfinished message may
  * be missing, and after a planned promotion no finished one may come again.
  */
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { QueueRef } from '../../../src/model/queue.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import type { QueueRef } from '../../../src/model/queues/queue.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { Broker, textOf } from '../queues/broker.ts';

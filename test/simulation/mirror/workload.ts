@@ -5,6 +5,9 @@
  */
 
 import { crc32c } from '@node-rs/crc32';
+import { writeInt16 } from '../../../src/base/bytes.ts';
+import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import {
   BATCH_HEADER_BYTES,
   batchesIn,
@@ -12,12 +15,9 @@ import {
   readNextOffset,
   stampProducer,
   TRANSACTIONAL_FLAG,
-} from '../../../src/model/batch.ts';
-import { writeInt16 } from '../../../src/model/bytes.ts';
-import { isControl } from '../../../src/model/control.ts';
-import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
-import { Records } from '../../../src/model/record.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+} from '../../../src/records/batch.ts';
+import { isControl } from '../../../src/records/control.ts';
+import { Records } from '../../../src/records/record.ts';
 import { SimulatedClient } from '../../../src/testing/simulation/client.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { NATIVE_PORT } from '../../../src/testing/simulation/node.ts';

@@ -1,6 +1,6 @@
 /** A message of a shared subscription expires after it was sent to a member whose connection then broke. */
 import test from 'ava';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../cluster/run.ts';
 import { Link } from './client.ts';

@@ -202,7 +202,7 @@ export const bugs: readonly PlantedBug[] = [
   },
   {
     name: 'stale EndTxn accepted',
-    file: 'src/model/stale-connection-guard.ts',
+    file: 'src/model/groups/stale-connection-guard.ts',
     old: '      return true;\n',
     planted: '      return false;\n',
     why: 'a delayed duplicate EndTxn commits half of the next transaction',

@@ -2,8 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { REQUEST_ID } from '../../../src/model/actor-requests.ts';
-import { textHeader } from '../../../src/model/properties.ts';
+import { REQUEST_ID } from '../../../src/model/components/actor-requests.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import { sized } from '../../support/long.ts';
 import { ActorCluster, type Process } from '../../support/plugins/actor-cluster.ts';
 import sequences from '../../support/plugins/fixtures/sequences.ts';

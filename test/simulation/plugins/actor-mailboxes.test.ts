@@ -5,7 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { REQUEST_ID } from '../../../src/model/actor-requests.ts';
+import { REQUEST_ID } from '../../../src/model/components/actor-requests.ts';
 import { defineActors, type KeyedActor, UnrecoverableError } from '../../../src/plugins/index.ts';
 import { sized } from '../../support/long.ts';
 import { ActorWorld } from '../../support/plugins/actor-world.ts';

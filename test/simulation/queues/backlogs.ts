@@ -1,9 +1,9 @@
 /** The backlog workload: queues that spill, with priorities, with a length limit that falls, and with a stuck key. */
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { Delivery, QueueRef, QueueSettings } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Delivery, QueueRef, QueueSettings } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { Broker, textOf } from './broker.ts';

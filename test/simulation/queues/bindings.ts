@@ -3,8 +3,8 @@
  * publish, and no queue bound after its confirm. The queues are read only at the end, long after their records have
  * passed retention, so the messages also have to survive relocation.
  */
-import type { QueueRef } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { QueueRef } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Broker } from './broker.ts';
 

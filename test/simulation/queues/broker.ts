@@ -9,15 +9,20 @@ import type { Address, Message } from '../../../runtime/actor.ts';
 import { id, type PartitionId, type TopicId } from '../../../src/model/ids.ts';
 import type { MessageContent, NewMessage } from '../../../src/model/message.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { QUEUE_DOCUMENTS } from '../../../src/model/named-queue.ts';
-import { coordinatorOfPartition, coordinatorOfScope, type Delivery, type QueueRef } from '../../../src/model/queue.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+import { QUEUE_DOCUMENTS } from '../../../src/model/queues/named-queue.ts';
+import {
+  coordinatorOfPartition,
+  coordinatorOfScope,
+  type Delivery,
+  type QueueRef,
+} from '../../../src/model/queues/queue.ts';
 import {
   type CoordinatorTraces,
   type QueueTrace,
   TRACE_COMMAND,
   type TracedMessage,
-} from '../../../src/model/trace.ts';
+} from '../../../src/model/queues/trace.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { QueueReply, QueueRequest, SingleQueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { SimulatedCluster, Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';

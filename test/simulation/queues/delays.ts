@@ -1,5 +1,5 @@
 /** Publishes delayed messages. Checks that each confirmed one arrives exactly once, and that none arrives early. */
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Broker } from './broker.ts';
 

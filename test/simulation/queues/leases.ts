@@ -5,9 +5,9 @@
  */
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { Delivery, QueueRef } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
-import type { TraceState } from '../../../src/model/trace.ts';
+import type { Delivery, QueueRef } from '../../../src/model/queues/queue.ts';
+import type { TraceState } from '../../../src/model/queues/trace.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { type Broker, textOf } from './broker.ts';
 

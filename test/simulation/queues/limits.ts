@@ -4,8 +4,8 @@
  */
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { peakOf, peakPerKey, peakRate } from '../../support/limits.ts';
 import { type Broker, textOf } from './broker.ts';

@@ -3,7 +3,7 @@
  * the queues of three coordinators that a confirmed message precedes every message that was published after the confirm.
  */
 import { id } from '../../../src/model/ids.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Broker } from './broker.ts';
 

@@ -1,9 +1,9 @@
 /** A spilled backlog whose pages are damaged on one of three replicas. */
 import test from 'ava';
 import { segmentPath } from '../../../src/core/log/format/paths.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id } from '../../../src/model/ids.ts';
-import { RELOCATION_LOG } from '../../../src/model/queue.ts';
+import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { Run } from '../cluster/run.ts';

@@ -1,10 +1,10 @@
 /** Checks that each tick of a repeating message arrives exactly once, and each deduplication id once per topic. */
 import { crc32c } from '../../../src/client/checksum.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import { headerNumber } from '../../../src/model/properties.ts';
-import { REPEAT_HEADER } from '../../../src/model/repeat.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { REPEAT_HEADER } from '../../../src/model/queues/repeat.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { headerNumber } from '../../../src/records/properties.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { type Broker, textOf } from './broker.ts';
 

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { writeInt16 } from '../../../src/base/bytes.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { ENTRY_BYTES } from '../../../src/core/log/format/entry.ts';
 import { decodeSetAsideHeader } from '../../../src/core/log/format/set-aside.ts';
-import { batchesIn, readBaseOffset, stampProducer, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
-import { writeInt16 } from '../../../src/model/bytes.ts';
 import { id } from '../../../src/model/ids.ts';
 import { BLOCK_BYTES } from '../../../src/model/limits.ts';
+import { batchesIn, readBaseOffset, stampProducer, TRANSACTIONAL_FLAG } from '../../../src/records/batch.ts';
 import { startFault } from '../../../src/testing/simulation/faults.ts';
 import { outcomeOf, Scenario } from '../../support/replication/scenario.ts';
 

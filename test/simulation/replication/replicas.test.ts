@@ -4,9 +4,9 @@ import { partitionAddress } from '../../../actors/partition/contract.ts';
 import type { Address, Message } from '../../../runtime/actor.ts';
 import { onNode } from '../../../runtime/address.ts';
 import { checkpointPath, segmentIndexPath, segmentPath } from '../../../src/core/log/format/paths.ts';
-import type { BatchProducer } from '../../../src/model/batch.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { GIB, MIB } from '../../../src/model/limits.ts';
+import type { BatchProducer } from '../../../src/records/batch.ts';
 import { outcomeOf, Scenario } from '../../support/replication/scenario.ts';
 
 const NODES = [1, 2, 3];

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import { Run } from '../cluster/run.ts';

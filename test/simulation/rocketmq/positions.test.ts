@@ -1,7 +1,7 @@
 /** A RocketMQ group has one position, whether it pulls, pops or uses gRPC. */
 import test from 'ava';
 import fc from 'fast-check';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import { sized } from '../../support/long.ts';
 import type { Header } from '../../support/rocketmq-wire.ts';
 import { seedOf } from '../../support/seeds.ts';

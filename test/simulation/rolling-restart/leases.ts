@@ -1,14 +1,14 @@
 /** The workers with timed leases: native ones, a share consumer and a POP consumer. They repeat no request. */
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import { JOB } from '../../../src/model/job.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { Delivery } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import { JOB } from '../../../src/model/queues/job.ts';
+import type { Delivery } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incremental-alter-configs.ts';
 import { shareFetch } from '../../../src/protocols/kafka/calls/share-fetch.ts';
 import { shareGroupHeartbeat } from '../../../src/protocols/kafka/calls/share-group-heartbeat.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { operations, resources } from '../../support/kafka/config-requests.ts';
 import type { Run } from '../cluster/run.ts';

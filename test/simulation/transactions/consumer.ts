@@ -1,12 +1,13 @@
 /** A read_committed consumer of one partition, and the lookup of a group's stable offset. */
-import { batchesIn, readNextOffset, readProducerId } from '../../../src/model/batch.ts';
-import { isControl, readMarker } from '../../../src/model/control.ts';
+
 import { failed } from '../../../src/model/faults.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { openRecords } from '../../../src/model/record.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { offsetFetch } from '../../../src/protocols/kafka/calls/offset-fetch.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
+import { batchesIn, readNextOffset, readProducerId } from '../../../src/records/batch.ts';
+import { isControl, readMarker } from '../../../src/records/control.ts';
+import { openRecords } from '../../../src/records/record.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
 import { breachOfEpoch } from '../fetches/epoch-rule.ts';

@@ -1,5 +1,5 @@
 /** One instance of a transactional producer, in transaction version 1 or 2 (KIP-890). It ends at its first fatal error. */
-import type { BatchProducer } from '../../../src/model/batch.ts';
+
 import { id } from '../../../src/model/ids.ts';
 import { addOffsetsToTxn } from '../../../src/protocols/kafka/calls/add-offsets-to-txn.ts';
 import { addPartitionsToTxn } from '../../../src/protocols/kafka/calls/add-partitions-to-txn.ts';
@@ -8,6 +8,7 @@ import { initProducerId } from '../../../src/protocols/kafka/calls/init-producer
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { txnOffsetCommit } from '../../../src/protocols/kafka/calls/txn-offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { BatchProducer } from '../../../src/records/batch.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
 import { transactionalBatchOf } from '../workload.ts';

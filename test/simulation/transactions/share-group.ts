@@ -3,17 +3,18 @@
  * their share sessions. Checks that a wrong session epoch is refused, that an offset keeps its record, and that a record
  * is not delivered again once it is accepted. A fetch whose session has been replaced must get no later record.
  */
-import { batchesIn, readBaseOffset, readMaxTimestamp } from '../../../src/model/batch.ts';
-import { isControl } from '../../../src/model/control.ts';
+
 import { failed } from '../../../src/model/faults.ts';
+import { CLOSE_SESSION, OPEN_SESSION } from '../../../src/model/groups/share-group.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { openRecords } from '../../../src/model/record.ts';
-import { CLOSE_SESSION, OPEN_SESSION } from '../../../src/model/share-group.ts';
 import { incrementalAlterConfigs } from '../../../src/protocols/kafka/calls/incremental-alter-configs.ts';
 import { shareAcknowledge } from '../../../src/protocols/kafka/calls/share-acknowledge.ts';
 import { shareFetch } from '../../../src/protocols/kafka/calls/share-fetch.ts';
 import { shareGroupHeartbeat } from '../../../src/protocols/kafka/calls/share-group-heartbeat.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batchesIn, readBaseOffset, readMaxTimestamp } from '../../../src/records/batch.ts';
+import { isControl } from '../../../src/records/control.ts';
+import { openRecords } from '../../../src/records/record.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { operations, resources } from '../../support/kafka/config-requests.ts';
 import { type Run, Tally } from '../cluster/run.ts';

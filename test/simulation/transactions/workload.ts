@@ -8,7 +8,7 @@
 import { kafkaSessionFactory } from '../../../actors/listener/kafka.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { id } from '../../../src/model/ids.ts';
-import { OFFSETS_TOPIC } from '../../../src/model/offsets-topic.ts';
+import { OFFSETS_TOPIC } from '../../../src/model/topics/offsets-topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { describeRecord } from '../../support/kafka/offsets-records.ts';
 import { type Run, Tally } from '../cluster/run.ts';

@@ -5,9 +5,9 @@
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { PROPERTY, textHeader } from '../../../src/model/properties.ts';
-import type { QueueRef, QueueSettings } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { QueueRef, QueueSettings } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { PROPERTY, textHeader } from '../../../src/records/properties.ts';
 import type { ReplyOf, Request } from '../../../src/requests/request.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';

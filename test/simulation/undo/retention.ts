@@ -3,8 +3,8 @@
  * faults. So does another at the source of a mirror. An undone mistake may lose no record, on any replica or the standby.
  */
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topic.ts';
-import { undoEntry } from '../../../src/model/undo.ts';
+import { undoEntry } from '../../../src/model/operations/undo.ts';
+import { TOPIC_DEFAULTS, type Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 import type { Run } from '../cluster/run.ts';

@@ -4,8 +4,8 @@
  * side, and may store no record twice.
  */
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
-import type { QueueRef } from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { QueueRef } from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';

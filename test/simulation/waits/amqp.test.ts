@@ -3,7 +3,7 @@ import anyTest from 'ava';
 import { REPLY_TO } from '../../../actors/amqp/contract.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { AMQP_DOCUMENTS, PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
-import { coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { decodeMethod, FRAME, PROTOCOL_HEADER } from '../../../src/protocols/amqp/frames.ts';
 import type { Method, MethodName } from '../../../src/protocols/amqp/methods.ts';
 import { booleanField, tableField } from '../../../src/protocols/amqp/table.ts';

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import test from 'ava';
 import { kafkaSessionFactory } from '../../../actors/listener/kafka.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
-import { batchesIn, readBaseOffset } from '../../../src/model/batch.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
@@ -13,6 +12,7 @@ import { offsetForLeaderEpoch } from '../../../src/protocols/kafka/calls/offset-
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { syncGroup } from '../../../src/protocols/kafka/calls/sync-group.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batchesIn, readBaseOffset } from '../../../src/records/batch.ts';
 import type { Reply, Request, RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { joinRequest, newGroup, syncRequest } from '../../support/kafka/group-requests.ts';

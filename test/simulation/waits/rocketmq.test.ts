@@ -2,7 +2,7 @@
 import test from 'ava';
 import { schedulerOf } from '../../../actors/scheduler/contract.ts';
 import { id, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
-import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queue.ts';
+import { coordinatorOfPartition, coordinatorOfScope } from '../../../src/model/queues/queue.ts';
 import { bodiesOf } from '../../support/rocketmq-wire.ts';
 import {
   advance,

@@ -1,6 +1,6 @@
 /** ShareFetch and ShareAcknowledge against the changes that can happen while they wait, in a simulated cluster. */
 import test from 'ava';
-import { CLOSE_SESSION, OPEN_SESSION } from '../../../src/model/share-group.ts';
+import { CLOSE_SESSION, OPEN_SESSION } from '../../../src/model/groups/share-group.ts';
 import { shareAcknowledge } from '../../../src/protocols/kafka/calls/share-acknowledge.ts';
 import { shareFetch } from '../../../src/protocols/kafka/calls/share-fetch.ts';
 import { shareGroupHeartbeat } from '../../../src/protocols/kafka/calls/share-group-heartbeat.ts';

@@ -8,8 +8,6 @@ import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { type CompressionCodec, compress } from '../../../src/compression/compression.ts';
-import { batchesIn, readNextOffset } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../../../src/model/limits.ts';
 import { alterConfigs } from '../../../src/protocols/kafka/calls/alter-configs.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
@@ -17,6 +15,8 @@ import { deleteTopics } from '../../../src/protocols/kafka/calls/delete-topics.t
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batchesIn, readNextOffset } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { attacks, type Target, targetOf } from '../../support/attacks/target.ts';
 import { append, fetched } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';

@@ -2,7 +2,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { connect } from '../../../src/client/index.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
-import { OFFSETS_TOPIC } from '../../../src/model/offsets-topic.ts';
+import { OFFSETS_TOPIC } from '../../../src/model/topics/offsets-topic.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { offsetCommit } from '../../../src/protocols/kafka/calls/offset-commit.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';

@@ -2,7 +2,7 @@
 
 import test from 'ava';
 import { type Client, connect } from '../../../src/client/index.ts';
-import { partitionOfKey } from '../../../src/model/key-hash.ts';
+import { partitionOfKey } from '../../../src/records/key-hash.ts';
 import { persistent, startMqttNode, type Wire, willOf } from '../../support/mqtt-wire.ts';
 import { read } from '../../support/plugins.ts';
 

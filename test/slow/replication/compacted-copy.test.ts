@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { writeInt16 } from '../../../src/base/bytes.ts';
 import { segmentPath } from '../../../src/core/log/format/paths.ts';
-import { type BatchProducer, stampProducer, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
-import { writeInt16 } from '../../../src/model/bytes.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { type BatchProducer, stampProducer, TRANSACTIONAL_FLAG } from '../../../src/records/batch.ts';
 import { outcomeOf, Scenario } from '../../support/replication/scenario.ts';
 
 const COMPACTION_MS = 10_000;

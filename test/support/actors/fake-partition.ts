@@ -5,9 +5,9 @@
 
 import type { PartitionRequest, PartitionResponse } from '../../../actors/partition/contract.ts';
 import type { Actor, Address, Context } from '../../../runtime/actor.ts';
-import { readMaxTimestamp, readNextOffset, stampBatch } from '../../../src/model/batch.ts';
 import { type Fault, type FaultCode, fault } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
+import { readMaxTimestamp, readNextOffset, stampBatch } from '../../../src/records/batch.ts';
 
 type Append = Extract<PartitionRequest, { readonly type: 'append' }>;
 type Mark = Extract<PartitionRequest, { readonly type: 'mark' }>;

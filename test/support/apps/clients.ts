@@ -1,5 +1,5 @@
 /** Configures the stock clients only from what the creation of an app returns. */
-import type { AppDetails, AppSecrets } from '../../../src/model/app.ts';
+import type { AppDetails, AppSecrets } from '../../../src/model/budgets/app.ts';
 import { ignore } from '../stock-clients/client.ts';
 import { PROTOCOLS, type Protocol, STOCK_CLIENTS } from '../stock-clients/index.ts';
 

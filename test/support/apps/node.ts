@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import amqplib from 'amqplib';
 import { cli } from '../../../src/cli/index.ts';
 import { connect } from '../../../src/client/index.ts';
-import type { AppLimits } from '../../../src/model/app.ts';
+import type { AppLimits } from '../../../src/model/budgets/app.ts';
 import { testConsole, testDependencies } from '../console.ts';
 import { apiClient, basic } from '../http.ts';
 import { type ConnectOptions, Wire } from '../mqtt-wire.ts';

@@ -11,7 +11,7 @@ import { openTarget, type Target } from '../../../src/backup/target.ts';
 import { readMetadata, topicsOf } from '../../../src/backup/verify.ts';
 import { cli } from '../../../src/cli/index.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Request } from '../../../src/requests/request.ts';
 import { testConsole, testDependencies } from '../console.ts';
 import { type NodeOptions, startNode } from '../start.ts';

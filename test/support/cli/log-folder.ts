@@ -4,6 +4,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
+import { checkedText } from '../../../src/base/checked-text.ts';
 import type { FoundFile, LogFolder } from '../../../src/cli/log/files.ts';
 import { DIRECT_FLAG, ENTRY_BYTES, type Entry, INDEX_SEED, writeEntry } from '../../../src/core/log/format/entry.ts';
 import { encodeManifest, type SegmentRecord } from '../../../src/core/log/format/manifest.ts';
@@ -11,10 +12,9 @@ import * as paths from '../../../src/core/log/format/paths.ts';
 import { firstSlots, nextSlot } from '../../../src/core/log/format/slots.ts';
 import { GroupWriter } from '../../../src/core/log/format/write-group.ts';
 import { Producers } from '../../../src/core/log/producers/producers.ts';
-import { readCrc, readMaxTimestamp, stampBatch } from '../../../src/model/batch.ts';
-import { checkedText } from '../../../src/model/checked-text.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { BLOCK_BYTES } from '../../../src/model/limits.ts';
+import { readCrc, readMaxTimestamp, stampBatch } from '../../../src/records/batch.ts';
 import { smallBatch } from '../batches.ts';
 
 export class MemoryFolder implements LogFolder {

@@ -4,7 +4,7 @@ import { Groups, Topics } from '../../../src/core/group/groups.ts';
 import { commit } from '../../../src/core/group/offsets/offsets.ts';
 import { partitionKey, toTopicPartitions } from '../../../src/core/group/partition-sets.ts';
 import type { Fault } from '../../../src/model/faults.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Reply, Request, RequestOf } from '../../../src/requests/request.ts';
 
 export class FakeGroups {

@@ -3,9 +3,9 @@
 import { crc32c } from '../../../src/client/checksum.ts';
 import { type Client, connect } from '../../../src/client/client.ts';
 import { decompress } from '../../../src/compression/compression.ts';
-import { batchesIn } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { openRecords } from '../../../src/model/record.ts';
+import { batchesIn } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { openRecords } from '../../../src/records/record.ts';
 import { FakeNode, type FakePartition } from './fake-node.ts';
 import { SeededRandom, SimulatedClock } from './simulated-clock.ts';
 

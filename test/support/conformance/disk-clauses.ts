@@ -1,7 +1,7 @@
 /** The contract of the disk port in runtime/ports.ts, as executable checks. */
 import assert from 'node:assert/strict';
 import type { DiskEntry, DiskFile, DiskSpace, DoneWith, OpenOptions } from '../../../runtime/ports.ts';
-import { AssertionError } from '../../../src/model/assert.ts';
+import { AssertionError } from '../../../src/base/assert.ts';
 import { BLOCK_BYTES } from '../../../src/model/limits.ts';
 import { alignedMemory, type Clause, callPort, type PortsWorld, refusal } from './worlds.ts';
 

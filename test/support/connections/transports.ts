@@ -8,7 +8,7 @@ import { connect as connectTls } from 'node:tls';
 import { createWebSocketStream, WebSocket } from 'ws';
 import { QUIC_CONNECTION_BYTES_MAX } from '../../../src/model/limits.ts';
 import type { ListenerName } from '../../../src/model/listeners.ts';
-import { GRPC_SERVICE } from '../../../src/model/rocketmq.ts';
+import { GRPC_SERVICE } from '../../../src/model/rocketmq/options.ts';
 
 export interface Link {
   readonly stream: Duplex;

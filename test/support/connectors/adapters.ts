@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import { connect as connectAmqp } from 'amqplib';
 import type { ExecutionContext } from 'ava';
 import { type Client, outbox } from '../../../src/client/index.ts';
-import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../src/model/outbox.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../src/model/components/outbox.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import type { Need } from '../optional.ts';
 import { Postgres } from '../postgres.ts';

@@ -1,7 +1,7 @@
 /** Runs connectors on a node in the test's process, or on a cluster of three. */
 import type { ExecutionContext } from 'ava';
 import { type Client, connect, type ReceivedMessage } from '../../../src/client/index.ts';
-import type { ConnectorStatus } from '../../../src/model/connectors.ts';
+import type { ConnectorStatus } from '../../../src/model/components/connectors.ts';
 import type { Settings } from '../../../src/settings/settings.ts';
 import { read } from '../plugins.ts';
 import { type NodeOptions, startCluster, startNode } from '../start.ts';

@@ -1,7 +1,7 @@
 /** A PostgreSQL server with the outbox tables, which lasts as long as the importing test file. */
 import test, { type ExecutionContext } from 'ava';
 import { outbox, type ReceivedMessage } from '../../../src/client/index.ts';
-import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../src/model/outbox.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../src/model/components/outbox.ts';
 import { missing } from '../optional.ts';
 import { Postgres } from '../postgres.ts';
 import { until } from '../until.ts';

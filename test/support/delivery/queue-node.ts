@@ -15,7 +15,6 @@ import { InProcessShards } from '../../../runtime/threads/in-process.ts';
 import { id, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { MessageContent, NewMessage, PublishOutcome } from '../../../src/model/message.ts';
-import { textHeader } from '../../../src/model/properties.ts';
 import {
   coordinatorOfPartition,
   coordinatorOfScope,
@@ -24,9 +23,10 @@ import {
   type QueueReport,
   type QueueSettings,
   type Settlement,
-} from '../../../src/model/queue.ts';
-import type { Topic, TopicSettings } from '../../../src/model/topic.ts';
+} from '../../../src/model/queues/queue.ts';
+import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
 import * as functions from '../../../src/node/pool-functions.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import type { QueueReply, SingleQueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { composeSimulated, planOf } from '../../../src/testing/simulation/node.ts';

@@ -8,7 +8,7 @@ import { refreshGroup } from '../../../src/core/group/consumer/heartbeat.ts';
 import { Groups, Topics } from '../../../src/core/group/groups.ts';
 import { decodeGroupRecord, type GroupRecord } from '../../../src/core/group/record.ts';
 import type { Fault } from '../../../src/model/faults.ts';
-import type { Join, Joined, Sync, Synced } from '../../../src/model/group.ts';
+import type { Join, Joined, Sync, Synced } from '../../../src/model/groups/group.ts';
 import { id } from '../../../src/model/ids.ts';
 
 export const GROUP = 'g';

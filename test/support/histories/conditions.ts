@@ -1,7 +1,7 @@
 /** Random topic and journal settings for a storage history, and random changes to them. */
 import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { StorageOptions } from '../storage-world.ts';
 
 const SEGMENT_BYTES = [20 * KIB, 60 * KIB, 300 * KIB, 2_000 * KIB];

@@ -1,7 +1,7 @@
 /** Faults for storage histories: a slow, full or failing disk, and several kinds of restart. */
 import type { DiskEffect, DiskOperation } from '../../../runtime/simulated/faults.ts';
 import type { SeededRandom } from '../../../runtime/simulated/random.ts';
-import type { Durability } from '../../../src/model/topic.ts';
+import type { Durability } from '../../../src/model/topics/topic.ts';
 import type { StorageWorld } from '../storage-world.ts';
 import { oneOf } from './conditions.ts';
 

@@ -5,7 +5,7 @@
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import { StorageWorld } from '../storage-world.ts';
 import { changeSettings, drawColdConditions, drawConditions, oneOf } from './conditions.ts';
 import { ExpectedLog } from './expected-log.ts';

@@ -4,11 +4,11 @@
  */
 import { crc32c } from '@node-rs/crc32';
 import type { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { stampProducer, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { writeInt16 } from '../../../src/model/bytes.ts';
+import { writeInt16 } from '../../../src/base/bytes.ts';
 import { id } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
+import { stampProducer, TRANSACTIONAL_FLAG } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { StorageWorld } from '../storage-world.ts';
 import type { ExpectedLog, KeyedRecord } from './expected-log.ts';
 

@@ -1,8 +1,9 @@
 /** A read_committed reader for storage histories, which skips aborted transactions as a Kafka consumer does. */
-import { batchesIn, readNextOffset, readProducerId } from '../../../src/model/batch.ts';
-import { isControl, isTransactional, readMarker } from '../../../src/model/control.ts';
+
 import { id, type Offset } from '../../../src/model/ids.ts';
-import { openRecords } from '../../../src/model/record.ts';
+import { batchesIn, readNextOffset, readProducerId } from '../../../src/records/batch.ts';
+import { isControl, isTransactional, readMarker } from '../../../src/records/control.ts';
+import { openRecords } from '../../../src/records/record.ts';
 import type { StorageWorld } from '../storage-world.ts';
 import type { Found, KeyedRecord } from './expected-log.ts';
 

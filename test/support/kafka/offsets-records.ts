@@ -1,8 +1,8 @@
 /** Decodes the records of `__consumer_offsets`, following Kafka's schemas. */
 import { equal, notEqual } from 'node:assert/strict';
-import { BATCH_HEADER_BYTES, batchesIn, readNextOffset, readRecordCount } from '../../../src/model/batch.ts';
-import { Records } from '../../../src/model/record.ts';
 import { Reader } from '../../../src/protocols/kafka/codec/reader.ts';
+import { BATCH_HEADER_BYTES, batchesIn, readNextOffset, readRecordCount } from '../../../src/records/batch.ts';
+import { Records } from '../../../src/records/record.ts';
 
 /** Returns `group topic:partition=offset metadata` or `group members=clients`, with `=null` for a tombstone. */
 export function describeRecord(key: Uint8Array | null, value: Uint8Array | null): string {

@@ -1,12 +1,12 @@
 /** Helpers for raw Produce, CreateTopics, Metadata and Fetch requests. */
 import { crc32c } from '@node-rs/crc32';
-import type { BatchProducer } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { createTopics } from '../../../src/protocols/kafka/calls/create-topics.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
+import type { BatchProducer } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { Wire } from './wire.ts';
 
 interface Batch {

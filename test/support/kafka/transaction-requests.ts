@@ -1,13 +1,13 @@
 /** Helpers for raw InitProducerId, AddPartitionsToTxn, EndTxn and transactional Produce and Fetch requests. */
 import { crc32c } from '@node-rs/crc32';
-import { batchesIn, readBaseOffset, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
-import { writeInt16, writeInt32 } from '../../../src/model/bytes.ts';
+import { writeInt16, writeInt32 } from '../../../src/base/bytes.ts';
 import { addPartitionsToTxn } from '../../../src/protocols/kafka/calls/add-partitions-to-txn.ts';
 import { endTxn } from '../../../src/protocols/kafka/calls/end-txn.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { initProducerId } from '../../../src/protocols/kafka/calls/init-producer-id.ts';
 import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
+import { batchesIn, readBaseOffset, TRANSACTIONAL_FLAG } from '../../../src/records/batch.ts';
 import { batch, fetchRequest, produceRequest } from './requests.ts';
 import type { Wire } from './wire.ts';
 

@@ -1,14 +1,14 @@
 /** Helpers that drive the journal state machine and inspect its effects. */
 
 import { crc32c } from '@node-rs/crc32';
+import { writeInt64 } from '../../../src/base/bytes.ts';
 import { ENTRY_BYTES, INDEX_SEED, writeEntry } from '../../../src/core/log/format/entry.ts';
 import { readHeader } from '../../../src/core/log/format/write-group.ts';
 import type { JournalEffect, JournalError, Store } from '../../../src/core/log/journal/effect.ts';
 import { GROUP_BYTES_MAX, Journal } from '../../../src/core/log/journal/journal.ts';
-import { readCrc, readEpoch } from '../../../src/model/batch.ts';
-import { writeInt64 } from '../../../src/model/bytes.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
+import { readCrc, readEpoch } from '../../../src/records/batch.ts';
 import { batch } from '../storage-world.ts';
 
 export type Effect = JournalEffect<string>;

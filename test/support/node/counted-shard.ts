@@ -18,7 +18,7 @@ const by: Record<string, number> = {};
 function count(bytes: number): void {
   if (bytes < COUNTED_FROM_BYTES) return;
   const frames = (new Error().stack ?? '').split('\n').slice(3);
-  const frame = frames.find((line) => /\/(src|actors|runtime)\//.test(line) && !line.includes('/model/copy.ts'));
+  const frame = frames.find((line) => /\/(src|actors|runtime)\//.test(line) && !line.includes('/base/copy.ts'));
   const name = frame?.match(/at (?:async )?(?:new )?(?:[\w$]+\.)?#?([\w$]+) /)?.[1] ?? `unknown: ${frame}`;
   by[name] = (by[name] ?? 0) + bytes;
 }

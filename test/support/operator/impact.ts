@@ -2,7 +2,7 @@
  * Compares the numbers that a command reports with the ledger. The ledger gives a range, because it cannot know whether
  * a consumer had committed its last messages when it was stopped.
  */
-import type { Impact } from '../../../src/model/impact.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
 import type { Application } from './application.ts';
 import { type Consumer, readersOf, TOPICS } from './consumers.ts';
 import { type Entry, inTopic, isUntouched, type Selection } from './ledger.ts';

@@ -4,13 +4,13 @@
  * without accepting that batch.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BATCH_HEADER_BYTES, batchesIn } from '../../../src/model/batch.ts';
-import { Records } from '../../../src/model/record.ts';
 import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { shareAcknowledge } from '../../../src/protocols/kafka/calls/share-acknowledge.ts';
 import { shareFetch } from '../../../src/protocols/kafka/calls/share-fetch.ts';
 import { shareGroupHeartbeat } from '../../../src/protocols/kafka/calls/share-group-heartbeat.ts';
+import { BATCH_HEADER_BYTES, batchesIn } from '../../../src/records/batch.ts';
+import { Records } from '../../../src/records/record.ts';
 import { alter, operations, resources } from '../kafka/config-requests.ts';
 import { Wire } from '../kafka/wire.ts';
 import { ignore, RETRY_MS, splitAddress } from '../stock-clients/client.ts';

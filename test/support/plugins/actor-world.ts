@@ -2,8 +2,13 @@
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { BrokerTime } from '../../../runtime/broker-time.ts';
 import type { OutgoingMessage } from '../../../src/client/message.ts';
+import {
+  type ActorSnapshot,
+  holdsActor,
+  PARTITION_KEY,
+  snapshotOf,
+} from '../../../src/model/components/keyed-actors.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../../src/model/ids.ts';
-import { type ActorSnapshot, holdsActor, PARTITION_KEY, snapshotOf } from '../../../src/model/keyed-actors.ts';
 import { type Ask, Broker } from '../../../src/plugins/broker.ts';
 import type { Consumption } from '../../../src/plugins/worker/consumption.ts';
 import { checkDefinition } from '../../../src/plugins/worker/definition.ts';

@@ -7,7 +7,7 @@ import { diskFolder } from '../../../src/cli/log/files.ts';
 import { verifyFolder } from '../../../src/cli/log/verify.ts';
 import { type Client, connect } from '../../../src/client/index.ts';
 import type { ReconnectingConnection } from '../../../src/client/network/reconnecting-connection.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { startOn } from '../in-process-node.ts';
 import { type History, type PartitionHistory, valueAt } from './history.ts';
 import { store } from './load.ts';

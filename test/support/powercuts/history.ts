@@ -3,8 +3,8 @@
  * idempotent producer, so offset n can only hold the nth record sent.
  */
 import { crc32c } from '@node-rs/crc32';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type Offset, type PartitionIndex, type ProducerId, type TopicId } from '../../../src/model/ids.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 
 /** Trace positions of a request and its acknowledgement; Infinity if it did not happen. */
 export interface Times {

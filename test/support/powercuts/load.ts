@@ -7,7 +7,7 @@ import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import type { ReconnectingConnection } from '../../../src/client/network/reconnecting-connection.ts';
 import { id, type Offset, type PartitionIndex, type TopicId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { ProduceReply } from '../../../src/requests/calls/produce.ts';
 import type { Request } from '../../../src/requests/request.ts';
 import { bytesOf, endOf, type History, type PartitionHistory, type SentBatch } from './history.ts';

@@ -1,6 +1,6 @@
 /** What every storage engine must do. */
 import type { ExecutionContext } from 'ava';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import { type Broker, FIRST_TIME, fill, offloaded, range, readThrough } from './harness.ts';
 
 export async function checkEngine(

@@ -1,8 +1,8 @@
 /** A replica's log for the model test. Each offset holds a unique number, and fsyncs happen when the schedule says so. */
 
 import type { Batches, Range, ReplicaLog, ReplicaStore, Reset } from '../../../src/core/replication/protocol.ts';
-import { epochsBefore, NO_EPOCHS, withBatch } from '../../../src/model/epoch-history.ts';
 import { type Epoch, id, type Offset } from '../../../src/model/ids.ts';
+import { epochsBefore, NO_EPOCHS, withBatch } from '../../../src/model/topics/epoch-history.ts';
 
 export interface StoreEnvironment {
   below(bound: number): number;

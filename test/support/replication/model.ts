@@ -10,11 +10,11 @@ import { Draft } from '../../../src/core/catalog/cluster/draft.ts';
 import { Reconciler } from '../../../src/core/catalog/cluster/reconciler.ts';
 import type { ReplicaMessage, ReplicaNetwork } from '../../../src/core/replication/protocol.ts';
 import { Replica } from '../../../src/core/replication/replica.ts';
-import { epochAt } from '../../../src/model/epoch-history.ts';
 import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import { id, type NodeId, FIRST_USER_PARTITION as PARTITION } from '../../../src/model/ids.ts';
 import { ClusterState, type PartitionPlacement, recoveryQuorum } from '../../../src/model/metadata/cluster.ts';
 import type { NodeCommand } from '../../../src/model/metadata/cluster-commands.ts';
+import { epochAt } from '../../../src/model/topics/epoch-history.ts';
 import { ModelStore } from './model-store.ts';
 
 const NODES = [1, 2, 3, 4, 5].map((node) => id<NodeId>(node));

@@ -18,13 +18,13 @@ import type { Address, Message } from '../../../runtime/actor.ts';
 import type { Cell } from '../../../runtime/kernel/cell.ts';
 import type { SimulatedDisk } from '../../../runtime/simulated/disk.ts';
 import { transactionsOf } from '../../../src/core/transaction/hash.ts';
-import { BATCH_HEADER_BYTES, type BatchProducer, batchesIn } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { PartitionPlacement } from '../../../src/model/metadata/cluster.ts';
-import { Records } from '../../../src/model/record.ts';
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES, type BatchProducer, batchesIn } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { Records } from '../../../src/records/record.ts';
 import { SimulatedCluster, type SimulatedClusterOptions } from '../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../src/testing/simulation/node.ts';
 

@@ -2,7 +2,7 @@
 import { createHmac } from 'node:crypto';
 import { once } from 'node:events';
 import type { ClientHttp2Session, ClientHttp2Stream, OutgoingHttpHeaders } from 'node:http2';
-import { GRPC_SERVICE, type GrpcMethod } from '../../../src/model/rocketmq.ts';
+import { GRPC_SERVICE, type GrpcMethod } from '../../../src/model/rocketmq/options.ts';
 import { decode, type Type } from '../../../src/protocols/rocketmq/grpc/protobuf.ts';
 import {
   type GrpcRequest,

@@ -1,5 +1,5 @@
 /** Mappings that the coordinators hear of late. In each case they must deliver the record `1`, and not the record `0`. */
-import type { TopicSettings } from '../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { PushWorld } from './push-world.ts';
 
 type Case = (world: PushWorld, name: string, mapping: Partial<TopicSettings>) => void;

@@ -6,15 +6,15 @@ import type { NodeInit } from '../../../actors/node.ts';
 import type { ConnectionSecurity } from '../../../actors/requests/security.ts';
 import { Cell } from '../../../runtime/kernel/cell.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
-import type { AclRule } from '../../../src/model/access.ts';
+import type { AclRule } from '../../../src/model/access/access.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
 import {
   coordinatorOfPartition,
   coordinatorOfScope,
   type QueueRef,
   type QueueSettings,
-} from '../../../src/model/queue.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+} from '../../../src/model/queues/queue.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Reply, ReplyOf, Request, RequestOf } from '../../../src/requests/request.ts';
 import { shardSecurity } from '../../../src/services/security/shard-security.ts';
 import { LiveSettings } from '../../../src/settings/live.ts';

@@ -1,6 +1,6 @@
 /** The catalog and metadata caches on the real actor kernel: response ordering, propagation to shards and recovery. */
 import test from 'ava';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { type Answer, StateWorld } from '../../support/actors/state-world.ts';
 
 const create = (name: string, rest: Record<string, unknown> = {}): Answer =>

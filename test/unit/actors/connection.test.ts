@@ -3,10 +3,10 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { fieldsCodec } from '../../../runtime/transport/envelope.ts';
-import { batchesIn, hasValidCrc, readBaseOffset } from '../../../src/model/batch.ts';
 import { id } from '../../../src/model/ids.ts';
 import { REQUESTS_IN_FLIGHT_MAX, UNSENT_BYTES_MAX } from '../../../src/model/limits.ts';
 import { encodeHello, encodeRequest } from '../../../src/protocols/native/codec.ts';
+import { batchesIn, hasValidCrc, readBaseOffset } from '../../../src/records/batch.ts';
 import type { ProduceReply } from '../../../src/requests/calls/produce.ts';
 import type { RefusedReply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { batchOf, inWorld, place, produce, SOME_GROUP } from '../../support/actors/connection/world.ts';

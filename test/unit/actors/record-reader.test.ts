@@ -2,12 +2,12 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
 import { RecordReader } from '../../../actors/delivery/record-reader.ts';
+import { writeInt64 } from '../../../src/base/bytes.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { writeInt64 } from '../../../src/model/bytes.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { hasBatch, type StoredMessage } from '../../../src/model/message.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const LOG = 1 as never;

@@ -1,7 +1,7 @@
 /** How the controller marks the apps that have reached their limit on stored bytes. */
 import test from 'ava';
-import { APP_DOCUMENTS, appKey } from '../../../src/model/app.ts';
-import { fullKey } from '../../../src/model/app-storage.ts';
+import { APP_DOCUMENTS, appKey } from '../../../src/model/budgets/app.ts';
+import { fullKey } from '../../../src/model/budgets/app-storage.ts';
 import { Documents, type DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import { APPS_MAX } from '../../../src/services/admin/apps/apps.ts';
 import { enforceStorageLimits } from '../../../src/services/admin/apps/storage.ts';

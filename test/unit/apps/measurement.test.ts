@@ -4,8 +4,8 @@ import test from 'ava';
 import { type Enforcement, measureApps } from '../../../actors/requests/app-usage.ts';
 import type { Address } from '../../../runtime/actor.ts';
 import { lateFault } from '../../../runtime/ask.ts';
-import { appKey } from '../../../src/model/app.ts';
-import type { AppUsage } from '../../../src/model/app-storage.ts';
+import { appKey } from '../../../src/model/budgets/app.ts';
+import type { AppUsage } from '../../../src/model/budgets/app-storage.ts';
 import { TestClock } from '../../support/runtime/kernel/kernel-world.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;

@@ -8,11 +8,11 @@ import { crc32c } from '../../../src/client/checksum.ts';
 import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { decideChange } from '../../../src/core/catalog/decide.ts';
 import { decideRestore, portableRecords, type RestoreStep } from '../../../src/core/catalog/restore.ts';
-import { hasValidCrc, stampBatch } from '../../../src/model/batch.ts';
-import { checkContinuation, checkRange, withoutCoordinatorEpoch } from '../../../src/model/batch-range.ts';
-import { markerBatch, readCoordinatorEpoch, readMarker } from '../../../src/model/control.ts';
 import { id } from '../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
+import { hasValidCrc, stampBatch } from '../../../src/records/batch.ts';
+import { checkContinuation, checkRange, withoutCoordinatorEpoch } from '../../../src/records/batch-range.ts';
+import { markerBatch, readCoordinatorEpoch, readMarker } from '../../../src/records/control.ts';
 import { batchOf } from '../../simulation/workload.ts';
 import { seedOf } from '../../support/seeds.ts';
 

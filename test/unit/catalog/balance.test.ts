@@ -5,7 +5,7 @@ import { Draft } from '../../../src/core/catalog/cluster/draft.ts';
 import { planRebalance, resizePartition, STATE_LOGS } from '../../../src/core/catalog/cluster/placement.ts';
 import { atOnce } from '../../../src/core/catalog/cluster/steps.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
-import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../../src/model/queue.ts';
+import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../../../src/model/queues/queue.ts';
 import { PlacedCluster, spreadOf } from '../../support/catalog/placed-cluster.ts';
 
 const sum = (counts: readonly number[]): number => counts.reduce((a, b) => a + b, 0);

@@ -9,7 +9,7 @@ import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import type { NodeId, PartitionId } from '../../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../../src/model/metadata/cluster-commands.ts';
 import type { HeapRoom } from '../../../src/model/metadata/heap-size.ts';
-import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import { largeHeap } from '../../support/heap.ts';
 
 const DEFAULTS = { partitions: 1, settings: TOPIC_DEFAULTS, undoKeepMs: 60_000 };

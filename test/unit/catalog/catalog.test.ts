@@ -5,7 +5,7 @@ import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { type CatalogChange, decideChange, decideProducers, PRODUCER_BLOCK } from '../../../src/core/catalog/decide.ts';
 import { type CatalogRecord, decodeCatalogRecord } from '../../../src/core/catalog/record.ts';
 import { FIRST_USER_PARTITION } from '../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import { replayed } from '../../support/catalog/replayed.ts';
 import { sized } from '../../support/long.ts';
 

@@ -4,8 +4,12 @@ import fc from 'fast-check';
 import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { decideChange, decideDefaults } from '../../../src/core/catalog/decide.ts';
 import type { CatalogRecord } from '../../../src/core/catalog/record.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../../src/model/topic.ts';
-import { type DefaultsChange, type DefaultsScope, effectiveDefaults } from '../../../src/model/topic-defaults.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../../src/model/topics/topic.ts';
+import {
+  type DefaultsChange,
+  type DefaultsScope,
+  effectiveDefaults,
+} from '../../../src/model/topics/topic-defaults.ts';
 import { replayed } from '../../support/catalog/replayed.ts';
 
 const SET = { partitions: 1, settings: { ...TOPIC_DEFAULTS, retentionMs: 9_000 } };

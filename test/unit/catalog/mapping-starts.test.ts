@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import test from 'ava';
 import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { type CatalogChange, decideChange } from '../../../src/core/catalog/decide.ts';
-import { mappingStart } from '../../../src/model/mapping-starts.ts';
-import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../src/model/topic.ts';
-import { applyDefaults } from '../../../src/model/topic-defaults.ts';
+import { mappingStart } from '../../../src/model/topics/mapping-starts.ts';
+import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../src/model/topics/topic.ts';
+import { applyDefaults } from '../../../src/model/topics/topic-defaults.ts';
 
 const startsOf = (topic: Topic) => [mappingStart(topic, 'mqtt'), mappingStart(topic, 'amqp')];
 

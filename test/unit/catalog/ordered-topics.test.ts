@@ -7,8 +7,8 @@ import type { Result } from '../../../src/model/faults.ts';
 import { FEATURE_LEVEL } from '../../../src/model/features.ts';
 import { id, type NodeId } from '../../../src/model/ids.ts';
 import { DEFAULT_TOPIC_MARK } from '../../../src/model/mqtt/mapping.ts';
-import { parallelismOf } from '../../../src/model/ordered-topics.ts';
-import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { parallelismOf } from '../../../src/model/topics/ordered-topics.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import { largeHeap } from '../../support/heap.ts';
 
 const MEMORY = { heap: largeHeap(), roomOf: () => undefined };

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { print } from '../../../src/cli/command.ts';
 import { type Console, cli } from '../../../src/cli/index.ts';
-import { fileUrlOf } from '../../../src/model/manual-file.ts';
+import { fileUrlOf } from '../../../src/model/manual/manual-file.ts';
 import { fakeNode, testConsole, testDependencies } from '../../support/console.ts';
 import { freePort } from '../../support/node.ts';
 import { until } from '../../support/until.ts';

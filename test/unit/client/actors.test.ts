@@ -8,7 +8,7 @@ import {
   HOT_FOR_MS,
   type PartitionGrowth,
   type PartitionRecord,
-} from '../../../src/model/keyed-actors.ts';
+} from '../../../src/model/components/keyed-actors.ts';
 
 const NOW = 1_800_000_000_000;
 type Entry = readonly [key: string, record: Partial<ActorRecord> | null];

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { CallboardError } from '../../../src/client/errors.ts';
 import { fault } from '../../../src/model/faults.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { connected, type TestWorld, valuesOf } from '../../support/client/world.ts';
 
 /** Longer than the maximum age of the client's topic cache. */

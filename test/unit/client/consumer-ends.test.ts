@@ -1,11 +1,11 @@
 /** Tests consumer edge cases: failing handlers, deleted topics, node restarts and races with `close`. */
 import test from 'ava';
 import { crc32c } from '../../../src/client/checksum.ts';
-import { stampBatch } from '../../../src/model/batch.ts';
-import { markerBatch } from '../../../src/model/control.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { Offset, PartitionIndex } from '../../../src/model/ids.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import { stampBatch } from '../../../src/records/batch.ts';
+import { markerBatch } from '../../../src/records/control.ts';
 import { FakePartition } from '../../support/client/fake-node.ts';
 import { batchOf, connected, type TestWorld } from '../../support/client/world.ts';
 

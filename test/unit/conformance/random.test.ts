@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { Random } from '../../../runtime/ports.ts';
-import { AssertionError } from '../../../src/model/assert.ts';
+import { AssertionError } from '../../../src/base/assert.ts';
 import { type Clause, firstBroken, registerSuite, simulatedWorld } from '../../support/conformance/worlds.ts';
 
 const DRAWS = 20_000;

@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { type DueEntry, packEntries } from '../../../src/core/delivery/schedule/due-index.ts';
 import { Schedule, storedEntries, type Target, type TargetId } from '../../../src/core/delivery/schedule/schedule.ts';
-import { formatHandle, parseHandle, type ScheduleHandle } from '../../../src/model/schedule.ts';
+import { formatHandle, parseHandle, type ScheduleHandle } from '../../../src/model/queues/schedule.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const id = { topic: 1, partition: 0 } as TargetId;

@@ -3,7 +3,7 @@ import test from 'ava';
 import { IndexedBacklog } from '../../../src/core/delivery/backlog.ts';
 import { Queue, type QueueEnvironment } from '../../../src/core/delivery/queue.ts';
 import { id } from '../../../src/model/ids.ts';
-import { mergeQueueSettings } from '../../../src/model/queue-settings.ts';
+import { mergeQueueSettings } from '../../../src/model/queues/queue-settings.ts';
 
 const ignore = (): void => {};
 

@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { decodeValue, encodeValue } from '../../../runtime/transport/envelope.ts';
 import { decodeScheduleRecord, Schedule, type ScheduleRecord } from '../../../src/core/delivery/schedule/schedule.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { seedOf } from '../../support/seeds.ts';
 

@@ -9,12 +9,12 @@ import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
 import { RecordCache } from '../../../src/core/delivery/record-cache.ts';
 import { decodeSpan, type LogRead } from '../../../src/core/delivery/record-decoding.ts';
 import { DeliveryWindow, type Slot, type WindowChange } from '../../../src/core/delivery/window.ts';
-import { readNextOffset, stampBatch, TRANSACTIONAL_FLAG } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { markerBatch } from '../../../src/model/control.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { id, type PartitionId } from '../../../src/model/ids.ts';
-import { userHeaderName, userPropertyName } from '../../../src/model/properties.ts';
+import { readNextOffset, stampBatch, TRANSACTIONAL_FLAG } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { markerBatch } from '../../../src/records/control.ts';
+import { userHeaderName, userPropertyName } from '../../../src/records/properties.ts';
 import { lookupsIn } from '../../support/lookups.ts';
 import { seedOf, seedsUpTo } from '../../support/seeds.ts';
 

@@ -4,8 +4,8 @@ import { constantValue } from '../../../bin/tools/pages/limits.ts';
 import { shortValues, withValues } from '../../../bin/tools/pages/markdown.ts';
 import { nodeSettingsPage } from '../../../bin/tools/pages/node-settings.ts';
 import { topicSettingsPage } from '../../../bin/tools/pages/topic-settings.ts';
-import { QUEUE_SETTING_NAMES } from '../../../src/model/queue-setting-text.ts';
-import { TOPIC_SETTING_NAMES } from '../../../src/model/topic.ts';
+import { QUEUE_SETTING_NAMES } from '../../../src/model/queues/queue-setting-text.ts';
+import { TOPIC_SETTING_NAMES } from '../../../src/model/topics/topic.ts';
 import { settingDescriptions } from '../../../src/settings/settings.ts';
 
 const rowsFor = (page: string, name: string): number => page.split(`\n| \`${name}\` |`).length - 1;

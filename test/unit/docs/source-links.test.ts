@@ -6,9 +6,9 @@ import type { Command } from 'commander';
 import { parse } from 'yaml';
 import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
 import { COMMAND_SECTIONS, fullName, sectionOfCommand } from '../../../src/cli/manual.ts';
-import { CODES_BY_SECTION } from '../../../src/model/error-sections.ts';
-import { citedIn, MANUAL_INDEX, webPathOf } from '../../../src/model/manual.ts';
-import { fileUrlOf } from '../../../src/model/manual-file.ts';
+import { CODES_BY_SECTION } from '../../../src/model/manual/error-sections.ts';
+import { citedIn, MANUAL_INDEX, webPathOf } from '../../../src/model/manual/manual.ts';
+import { fileUrlOf } from '../../../src/model/manual/manual-file.ts';
 import { PAGE_SECTIONS } from '../../../src/portal/help.ts';
 import { MEASURES, type Measure, sectionOfAlert } from '../../../src/services/admin/alerts/rules.ts';
 import { anchorsOf } from '../../support/docs/links.ts';
@@ -39,14 +39,17 @@ const linksIn = (text: string): string[] =>
 /** Expands the links that the source puts together at run time. */
 function expand(link: string): string[] {
   if (!/^docs\/guides\/chaos-failures\.md#\$\{cause\}$/.test(link)) return [link];
-  const causes = matches(/type ChaosCause =[^;]+/.exec(read('src/model/chaos.ts'))?.[0] ?? '', /(?<=\| ')[\w-]+/g);
+  const causes = matches(
+    /type ChaosCause =[^;]+/.exec(read('src/model/operations/chaos.ts'))?.[0] ?? '',
+    /(?<=\| ')[\w-]+/g,
+  );
   return causes.map((cause) => link.replace(/\$.*/, cause));
 }
 
 test('every link in the source leads to an existing page and heading', (t) => {
   const links = filesIn('src/', 'actors/', 'runtime/', 'deploy/')
     // It defines the form of a link.
-    .filter((path) => path !== 'src/model/manual.ts')
+    .filter((path) => path !== 'src/model/manual/manual.ts')
     .flatMap((path) =>
       linksIn(read(path))
         .flatMap(expand)

@@ -4,7 +4,7 @@ import { type CachedIndex, IndexCache } from '../../../actors/lookup/index-cache
 import type { LocalReplica } from '../../../actors/lookup/local-replica.ts';
 import { runTask } from '../../../actors/messaging/task.ts';
 import { packEntries } from '../../../src/core/log/search/key-run.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 
 const replica = { log: 1 } as unknown as LocalReplica;
 replica.verified = function* () {

@@ -1,8 +1,8 @@
 /** The filter language: its truth table, errors and limits. */
 import test from 'ava';
 import fc from 'fast-check';
-import { compileFilter, headerSetFilter, tagFilter } from '../../../src/model/filter/filter.ts';
-import { textHeader } from '../../../src/model/properties.ts';
+import { compileFilter, headerSetFilter, tagFilter } from '../../../src/filter/filter.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const SAMPLE = { tag: 'paid', n: '10', price: '2.50', name: "o'neil", ok: 'true', big: '9007199254740993', 'a-b': 'x' };

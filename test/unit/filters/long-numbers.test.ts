@@ -1,8 +1,8 @@
 /** A long literal is compared by its digits. */
 import test from 'ava';
 import fc from 'fast-check';
-import { compileFilter } from '../../../src/model/filter/filter.ts';
-import { textHeader } from '../../../src/model/properties.ts';
+import { compileFilter } from '../../../src/filter/filter.ts';
+import { textHeader } from '../../../src/records/properties.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const spell = (unscaled: bigint, scale: number): string[] => [

@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { NO_BYTES } from '../../../src/core/group/classic/member.ts';
 import { join } from '../../../src/core/group/classic/requests.ts';
 import { Groups } from '../../../src/core/group/groups.ts';
-import type { Join } from '../../../src/model/group.ts';
+import type { Join } from '../../../src/model/groups/group.ts';
 import { GROUP_BYTES_MAX, MEMBER_BYTES_MAX } from '../../../src/model/limits.ts';
 import { ClassicWorld, GROUP, INITIAL_MS, Member, replayed } from '../../support/group/classic-world.ts';
 import { sized } from '../../support/long.ts';

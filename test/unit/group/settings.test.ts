@@ -3,7 +3,7 @@ import test from 'ava';
 import { heartbeatMsOf } from '../../../src/core/group/consumer/timeouts.ts';
 import { Groups } from '../../../src/core/group/groups.ts';
 import { alterSettings } from '../../../src/core/group/settings.ts';
-import { GROUP_BOUNDS, type GroupBounds, type GroupSettingsChange } from '../../../src/model/group-settings.ts';
+import { GROUP_BOUNDS, type GroupBounds, type GroupSettingsChange } from '../../../src/model/groups/group-settings.ts';
 import { GROUP_SETTINGS_PER_COORDINATOR_MAX } from '../../../src/model/limits.ts';
 import { GROUP, MachineWorld } from '../../support/group/machine-world.ts';
 

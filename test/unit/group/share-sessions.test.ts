@@ -1,9 +1,9 @@
 /** Share sessions: epochs, the order of partitions, and which sessions are kept. */
 import test from 'ava';
 import { ShareSessions } from '../../../src/core/group/share-sessions.ts';
+import type { SessionStep } from '../../../src/model/groups/share-group.ts';
 import { id } from '../../../src/model/ids.ts';
 import { PARTITIONS_PER_REQUEST_MAX } from '../../../src/model/limits.ts';
-import type { SessionStep } from '../../../src/model/share-group.ts';
 
 const places = (...partitions: number[]): SessionStep['add'] =>
   partitions.map((partition) => ({ topic: id(1), partition: id(partition) }));

@@ -2,11 +2,11 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
+import { join } from '../../../src/base/copy.ts';
 import { ENTRY_BYTES, type Entry, INDEX_SEED, writeEntry } from '../../../src/core/log/format/entry.ts';
 import { type Extent, PackDirectory, readExtent, readExtents } from '../../../src/core/log/format/pack.ts';
 import { packFileName, parsePackName } from '../../../src/core/log/format/paths.ts';
-import { readCrc, stampBatch } from '../../../src/model/batch.ts';
-import { join } from '../../../src/model/copy.ts';
+import { readCrc, stampBatch } from '../../../src/records/batch.ts';
 import { seedOf } from '../../support/seeds.ts';
 import { batch } from '../../support/storage-world.ts';
 

@@ -2,7 +2,9 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
+import { writeInt16 } from '../../../src/base/bytes.ts';
 import { type Anchor, hasDiverged, lastAnchorIn, toCopyable } from '../../../src/core/mirror/batches.ts';
+import { id } from '../../../src/model/ids.ts';
 import {
   BATCH_HEADER_BYTES,
   batchesIn,
@@ -12,12 +14,10 @@ import {
   stampBatch,
   stampProducer,
   TRANSACTIONAL_FLAG,
-} from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { checkRange } from '../../../src/model/batch-range.ts';
-import { writeInt16 } from '../../../src/model/bytes.ts';
-import { isControl, isTransactional, markerBatch } from '../../../src/model/control.ts';
-import { id } from '../../../src/model/ids.ts';
+} from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { checkRange } from '../../../src/records/batch-range.ts';
+import { isControl, isTransactional, markerBatch } from '../../../src/records/control.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const LIMITS = { from: 0, batchBytesMax: 1_000 };

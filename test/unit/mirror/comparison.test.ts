@@ -6,9 +6,9 @@ import { runTask, wait } from '../../../actors/messaging/task.ts';
 import { type Comparison, compareLogs, sharedEnd } from '../../../actors/mirror/manager/comparison.ts';
 import { decompress } from '../../../src/compression/compression.ts';
 import { digestsOf } from '../../../src/core/mirror/digests.ts';
-import { stampBatch } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
 import { id } from '../../../src/model/ids.ts';
+import { stampBatch } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 /** By offset: `key=value`, a tombstone `key`, or a gap. */

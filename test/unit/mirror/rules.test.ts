@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { planRules } from '../../../src/core/access/mirrored-rules.ts';
 import { permits } from '../../../src/core/access/rules.ts';
-import type { AclRule } from '../../../src/model/access.ts';
+import type { AclRule } from '../../../src/model/access/access.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 function rule(text: string) {

@@ -1,6 +1,7 @@
 /** Counting the uses of topics on a shard, and saving them in the metadata. */
 import test from 'ava';
 import fc from 'fast-check';
+import { OTHER, type Sample, SampleSet } from '../../../src/model/activity/metrics.ts';
 import {
   DETAILED_PER_TOPIC,
   ENDED_MS,
@@ -13,8 +14,7 @@ import { SINCE, USE_DOCUMENTS, USE_PROTOCOLS } from '../../../src/model/activity
 import { fault } from '../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../src/model/ids.ts';
 import { Documents, type DocumentWrite } from '../../../src/model/metadata/documents.ts';
-import { OTHER, type Sample, SampleSet } from '../../../src/model/metrics.ts';
-import type { Topic } from '../../../src/model/topic.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { UseSaver } from '../../../src/node/save-uses.ts';
 import { seedOf } from '../../support/seeds.ts';
 

@@ -2,15 +2,15 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
+import { writeInt16, writeInt32, writeInt64 } from '../../../src/base/bytes.ts';
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
   hasValidCrc,
   readBaseTimestamp,
   readMaxTimestamp,
-} from '../../../src/model/batch.ts';
-import { checkBatch } from '../../../src/model/batch-check.ts';
-import { writeInt16, writeInt32, writeInt64 } from '../../../src/model/bytes.ts';
+} from '../../../src/records/batch.ts';
+import { checkBatch } from '../../../src/records/batch-check.ts';
 import { recordsOf, smallBatch } from '../../support/batches.ts';
 
 /** Modifies a batch and recomputes its checksum. */

@@ -1,11 +1,11 @@
 /** Per-record checks for keys and timestamp bounds. */
 import test from 'ava';
-import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { batchPolicyOf, checkBatchPolicy } from '../../../src/model/batch-policy.ts';
-import { writeInt64 } from '../../../src/model/bytes.ts';
+import { writeInt64 } from '../../../src/base/bytes.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { RECORD_FAULTS_MAX } from '../../../src/model/limits.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../../src/model/topics/topic.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/records/batch.ts';
+import { batchPolicyOf, checkBatchPolicy } from '../../../src/records/batch-policy.ts';
 import { batchOf } from '../../support/batches.ts';
 
 const NOW = 1_000_000;

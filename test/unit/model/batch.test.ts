@@ -2,14 +2,14 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
+import { writeInt32 } from '../../../src/base/bytes.ts';
 import { type CompressionCodec, compressorFor } from '../../../src/compression/compression.ts';
-import * as batches from '../../../src/model/batch.ts';
-import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../../src/model/batch-builder.ts';
-import { checkBatch } from '../../../src/model/batch-check.ts';
-import { writeInt32 } from '../../../src/model/bytes.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../src/model/ids.ts';
-import { headerBytes } from '../../../src/model/properties.ts';
-import { Records } from '../../../src/model/record.ts';
+import * as batches from '../../../src/records/batch.ts';
+import { BatchBuilder, type BatchOptions, recordBytesMax } from '../../../src/records/batch-builder.ts';
+import { checkBatch } from '../../../src/records/batch-check.ts';
+import { headerBytes } from '../../../src/records/properties.ts';
+import { Records } from '../../../src/records/record.ts';
 import { batchOf, bytesOf, recordsOf, smallBatch, someRecords } from '../../support/batches.ts';
 import { seedOf } from '../../support/seeds.ts';
 

@@ -10,8 +10,8 @@ import {
   writeInt16,
   writeInt32,
   writeInt64,
-} from '../../../src/model/bytes.ts';
-import { utf8Bytes, writeUtf8 } from '../../../src/model/text.ts';
+} from '../../../src/base/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../../src/base/text.ts';
 import { codePoint } from '../../support/unicode.ts';
 
 test('integers are read and written as a DataView does', (t) => {

@@ -1,9 +1,15 @@
 /** The declarations of plugins, connectors and keyed actors, and the refusals that follow from them. */
 import test from 'ava';
-import { componentsOf, DECLARATIONS, DISABLED_PLUGINS, declare } from '../../../src/model/components.ts';
+import { componentsOf, DECLARATIONS, DISABLED_PLUGINS, declare } from '../../../src/model/components/components.ts';
+import {
+  groupRefusal,
+  resetMetadata,
+  resetTimeOf,
+  stateRefusal,
+  unreadRefusal,
+} from '../../../src/model/components/ownership.ts';
+import { PLUGIN_CONSUMERS } from '../../../src/model/components/plugins.ts';
 import { Documents } from '../../../src/model/metadata/documents.ts';
-import { groupRefusal, resetMetadata, resetTimeOf, stateRefusal, unreadRefusal } from '../../../src/model/ownership.ts';
-import { PLUGIN_CONSUMERS } from '../../../src/model/plugins.ts';
 
 function write(documents: Documents, namespace: string, key: string, value: unknown): Documents {
   const record = documents.decide(namespace, [{ key, json: JSON.stringify(value) }]);

@@ -1,7 +1,7 @@
 /** Copies between private and shared memory, at any length and alignment. */
 import test from 'ava';
 import fc from 'fast-check';
-import { copyBytes } from '../../../src/model/copy.ts';
+import { copyBytes } from '../../../src/base/copy.ts';
 
 const memories = fc.record({ fromShared: fc.boolean(), intoShared: fc.boolean() });
 const memory = (shared: boolean, bytes: number): Uint8Array =>

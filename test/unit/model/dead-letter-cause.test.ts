@@ -1,6 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
-import { CAUSE_CHARS_MAX, causeOf } from '../../../src/model/dead-letter-cause.ts';
+import { CAUSE_CHARS_MAX, causeOf } from '../../../src/model/queues/dead-letter-cause.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const of = (error: string): string => causeOf({ reason: 'rejected', error });

@@ -1,6 +1,6 @@
 /** The pools of the metadata store, the shares of users, and the history of changes. */
 import test from 'ava';
-import type { Allowance } from '../../../src/model/access.ts';
+import type { Allowance } from '../../../src/model/access/access.ts';
 import { Documents } from '../../../src/model/metadata/documents.ts';
 
 const LARGE = JSON.stringify('x'.repeat(100_000));

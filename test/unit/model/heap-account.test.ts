@@ -2,9 +2,9 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { PartitionMemory } from '../../../src/core/log/partition-memory.ts';
-import { HEAP_KINDS, HeapAccount, HeapBudget } from '../../../src/model/heap-account.ts';
+import { HEAP_KINDS, HeapAccount, HeapBudget } from '../../../src/model/budgets/heap-account.ts';
+import { RequestMemory } from '../../../src/model/budgets/request-memory.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import { RequestMemory } from '../../../src/model/request-memory.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const SIZE = 64 * MIB;

@@ -1,7 +1,7 @@
 /** The nesting limit of JSON, and numbers that keep their digits. */
 import test from 'ava';
 import fc from 'fast-check';
-import { JSON_DEPTH_MAX, nestsTooDeep, parseExact, stringifyExact } from '../../../src/model/json.ts';
+import { JSON_DEPTH_MAX, nestsTooDeep, parseExact, stringifyExact } from '../../../src/base/json.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 test('ordinary JSON is parsed and written as by the built-in functions', (t) => {

@@ -1,7 +1,7 @@
 /** Compares NumberMap with Map. */
 import test from 'ava';
 import fc from 'fast-check';
-import { NumberMap } from '../../../src/model/number-map.ts';
+import { NumberMap } from '../../../src/base/number-map.ts';
 
 /** A small key space that forces collisions, including multiples of a power of two and values above 2³². */
 const key = fc.oneof(

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { PartitionMap } from '../../../src/model/partition-map.ts';
+import { PartitionMap } from '../../../src/model/topics/partition-map.ts';
 
 test('a partition map keeps topics apart, and forgets a topic with its last partition', (t) => {
   const map = new PartitionMap<string, string>();

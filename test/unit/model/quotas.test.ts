@@ -2,8 +2,14 @@
 import test from 'ava';
 import { Catalog } from '../../../src/core/catalog/catalog.ts';
 import { decideQuota } from '../../../src/core/catalog/decide.ts';
+import {
+  DEBT_MS_MAX,
+  QUOTAS_MAX,
+  type QuotaChange,
+  THROTTLE_MS_MAX,
+  USER_MARK,
+} from '../../../src/model/budgets/quota.ts';
 import { Quotas, throttleOf } from '../../../src/model/metadata/quotas.ts';
-import { DEBT_MS_MAX, QUOTAS_MAX, type QuotaChange, THROTTLE_MS_MAX, USER_MARK } from '../../../src/model/quota.ts';
 import { replayed } from '../../support/catalog/replayed.ts';
 
 test('a client quota overrides the default quota, separately for each kind', (t) => {

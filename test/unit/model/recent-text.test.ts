@@ -1,5 +1,5 @@
 import test from 'ava';
-import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../../src/model/recent-text.ts';
+import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../../src/base/recent-text.ts';
 
 const read = (text: string) => readAscii(Buffer.from(`<${text}>`), 1, Buffer.byteLength(text));
 

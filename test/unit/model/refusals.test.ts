@@ -1,11 +1,11 @@
 /** A shard's table of refusals. */
 import test from 'ava';
 import fc from 'fast-check';
+import { OTHER } from '../../../src/model/activity/metrics.ts';
 import { ShardRefusals } from '../../../src/model/activity/refusals.ts';
 import { fault, MOVED } from '../../../src/model/faults.ts';
 import { id } from '../../../src/model/ids.ts';
 import { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
-import { OTHER } from '../../../src/model/metrics.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const DENIED = fault('TOPIC_DENIED', 'no right');

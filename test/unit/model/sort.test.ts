@@ -2,7 +2,7 @@
 import { deepStrictEqual } from 'node:assert';
 import test from 'ava';
 import fc from 'fast-check';
-import { firstOf } from '../../../src/model/sort.ts';
+import { firstOf } from '../../../src/base/sort.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 test('the first items are those of a stable sort', (t) => {

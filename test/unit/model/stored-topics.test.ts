@@ -1,7 +1,7 @@
 /** Only a user's choice makes a stored topic discard unfinished messages. */
 import test from 'ava';
-import { TOPIC_DEFAULTS, type Topic, waitsFor } from '../../../src/model/topic.ts';
-import { applyDefaults, fromStored } from '../../../src/model/topic-defaults.ts';
+import { TOPIC_DEFAULTS, type Topic, waitsFor } from '../../../src/model/topics/topic.ts';
+import { applyDefaults, fromStored } from '../../../src/model/topics/topic-defaults.ts';
 
 const stored = (keepUnconsumed: boolean, own?: string[]) =>
   fromStored({

@@ -2,9 +2,9 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decompress } from '../../../src/compression/compression.ts';
-import { readMaxTimestamp } from '../../../src/model/batch.ts';
-import { checkBatch } from '../../../src/model/batch-check.ts';
-import { auditBatches, BATCHES_UNTIL_TRUSTED, TimestampAudit } from '../../../src/model/timestamp-audit.ts';
+import { readMaxTimestamp } from '../../../src/records/batch.ts';
+import { checkBatch } from '../../../src/records/batch-check.ts';
+import { auditBatches, BATCHES_UNTIL_TRUSTED, TimestampAudit } from '../../../src/records/timestamp-audit.ts';
 import { datedBatch } from '../../support/batches.ts';
 
 const NOW = 1_800_000_000_000;

@@ -1,8 +1,8 @@
 /** The rule by which users share a budget, for every budget of the table. */
 import test from 'ava';
-import { BUDGETS, type SharedBudgetName } from '../../../src/model/budgets.ts';
-import { QUOTAS_MAX } from '../../../src/model/quota.ts';
-import { type Budget, Usage } from '../../../src/model/usage.ts';
+import { BUDGETS, type SharedBudgetName } from '../../../src/model/budgets/budgets.ts';
+import { QUOTAS_MAX } from '../../../src/model/budgets/quota.ts';
+import { type Budget, Usage } from '../../../src/model/budgets/usage.ts';
 
 const SIZE = 1_000_000;
 const NAMES = Object.entries(BUDGETS).flatMap(([name, row]) => ('sharing' in row ? [name as SharedBudgetName] : []));

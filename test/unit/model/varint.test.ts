@@ -2,7 +2,7 @@
 
 import test from 'ava';
 import fc from 'fast-check';
-import { VarintReader, varintBytes, writeVarint } from '../../../src/model/varint.ts';
+import { VarintReader, varintBytes, writeVarint } from '../../../src/records/varint.ts';
 import { sized } from '../../support/long.ts';
 
 const MOST = Number.MAX_SAFE_INTEGER;

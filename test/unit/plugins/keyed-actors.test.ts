@@ -2,9 +2,9 @@
 import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
 import fc from 'fast-check';
+import { strictJson } from '../../../src/base/strict-json.ts';
 import { ReceivedMessage } from '../../../src/client/received-message.ts';
-import { decodeActor, encodeActor } from '../../../src/model/keyed-actors.ts';
-import { strictJson } from '../../../src/model/strict-json.ts';
+import { decodeActor, encodeActor } from '../../../src/model/components/keyed-actors.ts';
 import { type ActorsDefinition, defineActors, type KeyedActor } from '../../../src/plugins/index.ts';
 import { DueIndex, NEVER } from '../../../src/plugins/keyed/due-index.ts';
 import { queuedOf, seal, storedOf, unseal } from '../../../src/plugins/keyed/envelope.ts';

@@ -1,6 +1,6 @@
 /** A retry gets the verdicts on a request that has timed out. */
 import test from 'ava';
-import { BROKER_ORIGIN } from '../../../src/model/plugins.ts';
+import { BROKER_ORIGIN } from '../../../src/model/components/plugins.ts';
 import { LateVerdicts } from '../../../src/plugins/worker/late-verdicts.ts';
 
 /** Times are in seconds, and a request times out after 30. */

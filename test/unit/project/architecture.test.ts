@@ -18,6 +18,8 @@ interface ImportRule {
 
 const PRODUCT = /^(src|actors|runtime)\//;
 const EVERYTHING = ['bin/', 'src/', 'actors/', 'runtime/', 'package.json'];
+/** Any folder that may import the model may also import these. */
+const MODEL = 'src/(base|model|records|filter)/';
 /** The internal request API and the session interface, which all protocols share. */
 const COMMON = 'src/(requests/|protocols/[^/]+$)';
 
@@ -25,7 +27,8 @@ const BROKER_NOW = 'runtime/platform/broker-now\\.ts$';
 
 /** From the bottom up. A file imports only from its own layer and those below, and the import rules narrow that. */
 const LAYERS: readonly RegExp[] = [
-  /^src\/(model\/|version\.ts$)/,
+  /^src\/(base\/|version\.ts$)/,
+  /^src\/(model|records|filter)\//,
   /^(src\/(core|requests|protocols)|runtime)\//,
   /^(src\/(client|compression|schemas|settings)|actors)\//,
   /^src\/plugins\//,
@@ -37,27 +40,28 @@ const LAYERS: readonly RegExp[] = [
 
 const importRules: readonly ImportRule[] = [
   {
-    from: /^src\/model\/(address-range|json-file|text-file)\.ts$/,
-    ours: ['src/model/'],
+    from: /^src\/base\/(address-range|json-file|text-file)\.ts$/,
+    ours: ['src/base/'],
     others: ['node:', '@exodus/bytes', 'ipaddr.js', 'jsonc-parser'],
     why: 'these wrap parsers that do no I/O',
   },
-  { from: /^src\/model\//, ours: ['src/model/'], others: [], why: 'the model has no dependencies' },
+  { from: /^src\/base\//, ours: ['src/base/'], others: [], why: 'these helpers know nothing of brokers' },
+  { from: /^src\/(model|records|filter)\//, ours: [MODEL], others: [], why: 'the model has no dependencies' },
   {
     from: /^src\/(core\/[^/]+)\//,
-    ours: ['src/$1/', 'src/model/'],
+    ours: ['src/$1/', MODEL],
     others: [],
     why: 'state machines depend only on the model',
   },
   {
     from: /^src\/protocols\/([^/]+)\//,
-    ours: ['src/protocols/$1/', 'src/model/', COMMON],
+    ours: ['src/protocols/$1/', MODEL, COMMON],
     others: [],
     why: 'protocols do not import each other',
   },
   {
     from: /^src\/(protocols|requests)\//,
-    ours: ['src/model/', COMMON],
+    ours: [MODEL, COMMON],
     others: [],
     why: 'the internal request API is independent of any protocol',
   },
@@ -68,7 +72,7 @@ const importRules: readonly ImportRule[] = [
       'src/backup/',
       'src/client/',
       'src/compression/',
-      'src/model/',
+      MODEL,
       'src/services/rabbitmq/',
       COMMON,
       'src/core/log/',
@@ -92,7 +96,7 @@ const importRules: readonly ImportRule[] = [
       'src/services/cron.ts',
       BROKER_NOW,
       'runtime/processes/worker-process.ts',
-      'src/model/',
+      MODEL,
       'src/services/rabbitmq/',
       'src/schemas/',
       'src/settings',
@@ -103,27 +107,19 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/services\/rabbitmq\//,
-    ours: ['src/services/rabbitmq/', 'src/client/', 'src/model/', 'src/protocols/amqp/', COMMON],
+    ours: ['src/services/rabbitmq/', 'src/client/', MODEL, 'src/protocols/amqp/', COMMON],
     others: [],
     why: "RabbitMQ's concepts are built on the public client",
   },
   {
     from: /^src\/(client|compression)\//,
-    ours: [
-      'src/$1/',
-      'src/client/',
-      'src/compression/',
-      'src/model/',
-      'src/protocols/native/',
-      COMMON,
-      'src/core/log/',
-    ],
+    ours: ['src/$1/', 'src/client/', 'src/compression/', MODEL, 'src/protocols/native/', COMMON, 'src/core/log/'],
     others: ['node:', '*'],
     why: 'these reach the broker through its protocol or injected functions',
   },
   {
     from: /^src\/settings\//,
-    ours: ['src/settings/', 'src/model/', BROKER_NOW],
+    ours: ['src/settings/', MODEL, BROKER_NOW],
     others: ['node:', 'yaml'],
     why: 'settings depend only on the model',
   },
@@ -141,7 +137,7 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/schemas\//,
-    ours: ['src/schemas/', 'src/model/'],
+    ours: ['src/schemas/', MODEL],
     others: ['node:', '*'],
     why: 'the registry is independent of where it runs',
   },
@@ -162,7 +158,8 @@ const importRules: readonly ImportRule[] = [
     ours: [
       'src/services/connectors/(?!host/)',
       'src/plugins/(index|broker|job-setup|worker/(publisher|records|singleton|sink))\\.ts$',
-      'src/(model/|settings|protocols/mqtt/|client/(checksum|errors|received-message|jobs/record))',
+      MODEL,
+      'src/(settings|protocols/mqtt/|client/(checksum|errors|received-message|jobs/record))',
       'actors/queue-coordinator/contract\\.ts$',
     ],
     others: ['node:', 'pg'],
@@ -173,7 +170,8 @@ const importRules: readonly ImportRule[] = [
     ours: [
       'src/services/connectors/(?!host/)',
       'src/plugins/index\\.ts$',
-      'src/(model/|settings|schemas/|services/remote/stores/|compression/|protocols/(mqtt|amqp)/|client/(http/|received-message))',
+      MODEL,
+      'src/(settings|schemas/|services/remote/stores/|compression/|protocols/(mqtt|amqp)/|client/(http/|received-message))',
       'runtime/(processes/|json-parse\\.ts$)',
     ],
     others: ['node:', '*'],
@@ -190,7 +188,8 @@ const importRules: readonly ImportRule[] = [
     ours: [
       'actors/(?!(mqtt|amqp|rocketmq)/)',
       'actors/\\w+/(contract|coordinator/translation)\\.ts$',
-      'src/(model|requests|protocols|core)/',
+      MODEL,
+      'src/(requests|protocols|core)/',
       'runtime/(actor|ask|ports)\\.ts$',
     ],
     others: [],
@@ -200,7 +199,8 @@ const importRules: readonly ImportRule[] = [
     from: /^actors\//,
     ours: [
       'actors/',
-      'src/(model|requests|protocols|core)/',
+      MODEL,
+      'src/(requests|protocols|core)/',
       'runtime/(actor|ask|ports|address|bridge|broker-time|undeliverable)\\.ts$',
     ],
     others: [],
@@ -208,13 +208,13 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^runtime\//,
-    ours: ['runtime/', 'src/model/'],
+    ours: ['runtime/', MODEL],
     others: ['node:', '*'],
     why: 'the runtime is independent of broker logic',
   },
   {
     from: /^src\/portal\//,
-    ours: ['src/portal/', 'src/services/admin/', 'src/model/'],
+    ours: ['src/portal/', 'src/services/admin/', MODEL],
     others: ['node:', 'preact', 'vite'],
     why: "the portal shares only the model and the API's types",
   },
@@ -356,7 +356,7 @@ const IMPURE_GLOBALS = new Set([
   ...['Date', 'process', 'performance', 'crypto', 'globalThis', 'console', 'fetch', 'Promise', 'Worker', 'Atomics'],
   ...['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'],
 ]);
-const PURE = /^src\/(model|core|protocols|requests)\//;
+const PURE = /^src\/(base|model|records|filter|core|protocols|requests)\//;
 
 function checkPurity(file: Source): string[] {
   if (!PURE.test(file.path) && !file.path.startsWith('actors/')) return [];
@@ -539,7 +539,7 @@ test('the import check detects violations in every import syntax', (t) => {
     t.is(checkImports([{ path, text }]).length, fine ? 0 : 1, `${path}: ${text}`);
   t.deepEqual(checkImports([{ path: 'src/model/a.ts', text: " * import { connect } from 'callboard';" }]), []);
   const [line] = checkImports([{ path: 'src/model/a.ts', text: "\nimport '../log/x.ts';" }]);
-  t.is(line, 'src/model/a.ts:2: imports ../log/x.ts; may import: src/model/ (the model has no dependencies)');
+  t.is(line, `src/model/a.ts:2: imports ../log/x.ts; may import: ${MODEL} (the model has no dependencies)`);
 });
 
 test('the wrapper check detects a second importer', (t) => {

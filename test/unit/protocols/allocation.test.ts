@@ -5,10 +5,10 @@
 import { randomBytes } from 'node:crypto';
 import { encode } from '@msgpack/msgpack';
 import test, { type ExecutionContext } from 'ava';
-import { GROUP_BOUNDS } from '../../../src/model/group-settings.ts';
+import { GROUP_BOUNDS } from '../../../src/model/groups/group-settings.ts';
 import { id } from '../../../src/model/ids.ts';
 import { FRAME_BYTES_MAX, KIB } from '../../../src/model/limits.ts';
-import { TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import { KafkaSession } from '../../../src/protocols/kafka/session.ts';
 import { calls } from '../../../src/protocols/native/calls.ts';
 import { encodeHello } from '../../../src/protocols/native/codec.ts';

@@ -2,7 +2,7 @@
 import test from 'ava';
 import avsc from 'avsc';
 import fc from 'fast-check';
-import { jsonErrorLine, withoutComments } from '../../../src/model/json-file.ts';
+import { jsonErrorLine, withoutComments } from '../../../src/base/json-file.ts';
 import { format } from '../../../src/schemas/formats/avro.ts';
 import { seedOf } from '../../support/seeds.ts';
 

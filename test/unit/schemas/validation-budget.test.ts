@@ -1,10 +1,10 @@
 /** The time budget of validation, for each way in which a schema can make a record costly. */
 import test from 'ava';
 import { crc32c } from '../../../src/client/checksum.ts';
-import { BATCH_HEADER_BYTES } from '../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../src/model/batch-builder.ts';
-import { Records } from '../../../src/model/record.ts';
 import { BatchValidation, type FindProblem } from '../../../src/plugins/worker/batch-validation.ts';
+import { BATCH_HEADER_BYTES } from '../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../src/records/batch-builder.ts';
+import { Records } from '../../../src/records/record.ts';
 import type { Validate } from '../../../src/schemas/formats/format.ts';
 import { format as json } from '../../../src/schemas/formats/json.ts';
 import { format as protobuf } from '../../../src/schemas/formats/protobuf.ts';

@@ -3,9 +3,9 @@ import test from 'ava';
 import fc from 'fast-check';
 import { loginRulesOf } from '../../../src/core/access/login-rules.ts';
 import { permits } from '../../../src/core/access/rules.ts';
-import type { LoginRule } from '../../../src/model/access.ts';
+import type { LoginRule } from '../../../src/model/access/access.ts';
+import { parseForeignHash } from '../../../src/model/access/password-hash.ts';
 import { includes, intersection } from '../../../src/model/mqtt/overlap.ts';
-import { parseForeignHash } from '../../../src/model/password-hash.ts';
 import { identityIn } from '../../../src/services/security/http-answer.ts';
 import { seedOf } from '../../support/seeds.ts';
 

@@ -2,11 +2,11 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { createLogger } from '../../../runtime/platform/logger.ts';
+import { hideUrlSecrets } from '../../../src/base/printable.ts';
+import { decodeText } from '../../../src/base/text-file.ts';
 import { trimSecret } from '../../../src/cli/credentials.ts';
 import { table } from '../../../src/cli/output.ts';
 import { plain } from '../../../src/cli/record.ts';
-import { hideUrlSecrets } from '../../../src/model/printable.ts';
-import { decodeText } from '../../../src/model/text-file.ts';
 import { effectiveSettings, resolveSettings, type Sources, thisMachine } from '../../../src/settings/config.ts';
 import { readSettingsFile } from '../../../src/settings/settings-file.ts';
 import { seedOf } from '../../support/seeds.ts';

@@ -2,6 +2,7 @@
 import { deepStrictEqual, strictEqual } from 'node:assert';
 import test from 'ava';
 import fc from 'fast-check';
+import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../../src/base/address-range.ts';
 import { INDEXED_RULES_MIN } from '../../../src/core/access/applicable-rules.ts';
 import { digestsOf, isNamed } from '../../../src/core/access/bans.ts';
 import { documentKeys, Policy } from '../../../src/core/access/policy.ts';
@@ -14,8 +15,7 @@ import {
   type Principal,
   patternOf,
   type Resource,
-} from '../../../src/model/access.ts';
-import { inRange, parseAddress, parseRange, UNKNOWN_ADDRESS } from '../../../src/model/address-range.ts';
+} from '../../../src/model/access/access.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const OPTIONS = { enabled: true, superusers: [], userShare: 1, now: () => 0 };

@@ -10,7 +10,7 @@ import test, { type ExecutionContext } from 'ava';
 import { SignJWT } from 'jose';
 import { createBrokerTime, useBrokerTime } from '../../../runtime/platform/broker-now.ts';
 import { Policy } from '../../../src/core/access/policy.ts';
-import type { Authenticator } from '../../../src/model/access.ts';
+import type { Authenticator } from '../../../src/model/access/access.ts';
 import { Refusal } from '../../../src/model/refusal.ts';
 import { jwtVerifier } from '../../../src/services/security/jwt.ts';
 import { JwtKeys } from '../../../src/services/security/jwt-keys.ts';

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import fc from 'fast-check';
-import { decodeText } from '../../../src/model/text-file.ts';
-import { checkTopicSettings, TOPIC_DEFAULTS } from '../../../src/model/topic.ts';
+import { decodeText } from '../../../src/base/text-file.ts';
+import { checkTopicSettings, TOPIC_DEFAULTS } from '../../../src/model/topics/topic.ts';
 import { TIME_UNITS, unitsOf } from '../../../src/model/units.ts';
 import {
   ConfigError,

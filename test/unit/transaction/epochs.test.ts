@@ -3,7 +3,7 @@ import test from 'ava';
 import { open, type Writer } from '../../../src/core/transaction/decide.ts';
 import { EPOCH_LAST, NONE } from '../../../src/core/transaction/transaction.ts';
 import { Transactions } from '../../../src/core/transaction/transactions.ts';
-import { HeapBudget } from '../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX } from '../../../src/model/limits.ts';
 import { type Outcome, Stage, TIMEOUT_MS } from '../../support/transaction/stage.ts';
 

@@ -1,5 +1,5 @@
 /** Turns the commands of nodes and operators into changes of the cluster state. */
-import { unreachable } from '../../../model/assert.ts';
+import { unreachable } from '../../../base/assert.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
 import { PREVIOUS_LEVEL, tooOldToJoin } from '../../../model/features.ts';
 import { FIRST_USER_PARTITION, type NodeId } from '../../../model/ids.ts';

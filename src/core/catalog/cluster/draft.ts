@@ -1,5 +1,5 @@
 /** Collects the controller's changes into one cluster record, and enforces the rules on epochs and versions. */
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import type { Epoch, NodeId, PartitionId } from '../../../model/ids.ts';
 import {
   type ClusterInfo,

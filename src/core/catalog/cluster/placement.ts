@@ -19,8 +19,8 @@ import {
   storageClassOf,
 } from '../../../model/metadata/cluster.ts';
 import type { RequestedMove } from '../../../model/metadata/cluster-commands.ts';
-import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../../../model/queue.ts';
-import type { Topic } from '../../../model/topic.ts';
+import { FIRST_QUEUE_PARTITION, RELOCATION_LOG } from '../../../model/queues/queue.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { Balance, type Choices, eachTopic, type Layout, type Seat } from './balance.ts';
 import { type Draft, sameOrder } from './draft.ts';
 import { atOnce, type Steps, visitInSteps } from './steps.ts';

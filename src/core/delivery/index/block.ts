@@ -4,7 +4,7 @@
  * part of the storage format.
  */
 import { id, type PartitionId } from '../../../model/ids.ts';
-import { VarintReader, writeVarint } from '../../../model/varint.ts';
+import { VarintReader, writeVarint } from '../../../records/varint.ts';
 import { type Extent, extend, type IndexEntry, type Past, RECORD_OVERHEAD_BYTES } from './entry.ts';
 
 /** Heap of a block with one entry, and what its decoded tail and an empty buffer add. */

@@ -4,7 +4,7 @@
  */
 import { id, type PartitionId } from '../../../model/ids.ts';
 import { KIB } from '../../../model/limits.ts';
-import { RELOCATION_LOG } from '../../../model/queue.ts';
+import { RELOCATION_LOG } from '../../../model/queues/queue.ts';
 import { Block, shiftEntries, unpackEntries } from './block.ts';
 import { type Extent, extend, type IndexEntry, type LogRange, RECORD_OVERHEAD_BYTES } from './entry.ts';
 

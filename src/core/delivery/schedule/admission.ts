@@ -1,18 +1,18 @@
 /** Validates messages when they are scheduled, since no client is there to receive an error when they are due. */
 
-import { BATCH_HEADER_BYTES, NO_PRODUCER, readAttributes, readProducerId } from '../../../model/batch.ts';
-import { recordBytesMax } from '../../../model/batch-builder.ts';
-import { checkBatch } from '../../../model/batch-check.ts';
-import { batchPolicyOf } from '../../../model/batch-policy.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
-import { hashKey } from '../../../model/key-hash.ts';
 import { writeRefusal } from '../../../model/mirror/link.ts';
-import { headerBytes, headerNumber, PROPERTY } from '../../../model/properties.ts';
-import { Records } from '../../../model/record.ts';
-import { HELD, SCHEDULED_PER_REQUEST_MAX, TIMESTAMP_HEADER } from '../../../model/schedule.ts';
-import { isCompacted, isInternal, type Topic } from '../../../model/topic.ts';
+import { HELD, SCHEDULED_PER_REQUEST_MAX, TIMESTAMP_HEADER } from '../../../model/queues/schedule.ts';
+import { isCompacted, isInternal, type Topic } from '../../../model/topics/topic.ts';
 import { showTime } from '../../../model/units.ts';
+import { BATCH_HEADER_BYTES, NO_PRODUCER, readAttributes, readProducerId } from '../../../records/batch.ts';
+import { recordBytesMax } from '../../../records/batch-builder.ts';
+import { checkBatch } from '../../../records/batch-check.ts';
+import { batchPolicyOf } from '../../../records/batch-policy.ts';
+import { hashKey } from '../../../records/key-hash.ts';
+import { headerBytes, headerNumber, PROPERTY } from '../../../records/properties.ts';
+import { Records } from '../../../records/record.ts';
 import type { DueEntry } from './due-index.ts';
 
 /** A time in the past is accepted, and due at once. */

@@ -6,8 +6,8 @@
  * 0 due time u48 | 6 id u48 | 12 payload offset u48 | 18 payload size u32    (big-endian; part of the storage format)
  * ```
  */
-import { partitionPoint } from '../../../model/collections.ts';
-import { type DueKey, HELD } from '../../../model/schedule.ts';
+import { partitionPoint } from '../../../base/collections.ts';
+import { type DueKey, HELD } from '../../../model/queues/schedule.ts';
 
 export interface DueEntry extends DueKey {
   /** Offset of the record in the payload log. */

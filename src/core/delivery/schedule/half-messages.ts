@@ -1,7 +1,7 @@
 /** The check-back state of half messages. The messages themselves wait in the schedule with the due time HELD. */
 
+import { Usage } from '../../../model/budgets/usage.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
-import { Usage } from '../../../model/usage.ts';
 import { History } from './history.ts';
 
 export interface HalfId {

@@ -1,10 +1,10 @@
 /** The repeating messages of a scheduler's topics, and how far each has ticked. */
-import type { Delegation } from '../../../model/access.ts';
+import type { Delegation } from '../../../model/access/access.ts';
+import { Usage } from '../../../model/budgets/usage.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { KIB } from '../../../model/limits.ts';
 import { contentBytes, type MessageContent } from '../../../model/message.ts';
-import type { RepeatTiming } from '../../../model/repeat.ts';
-import { Usage } from '../../../model/usage.ts';
+import type { RepeatTiming } from '../../../model/queues/repeat.ts';
 
 export interface RepeatId {
   readonly topic: TopicId;

@@ -1,12 +1,12 @@
 /** A scheduler's persistent state: the waiting messages and the move in flight of each target partition. */
 
-import type { Delegation } from '../../../model/access.ts';
-import { unreachable } from '../../../model/assert.ts';
-import { lastSequence } from '../../../model/batch.ts';
-import { HeapBudget } from '../../../model/heap-account.ts';
-import { HeapCharge } from '../../../model/heap-charge.ts';
+import { unreachable } from '../../../base/assert.ts';
+import type { Delegation } from '../../../model/access/access.ts';
+import { HeapBudget } from '../../../model/budgets/heap-account.ts';
+import { HeapCharge } from '../../../model/budgets/heap-charge.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
-import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../../model/schedule.ts';
+import { type DueKey, HELD, SCHEDULED_PER_REQUEST_MAX } from '../../../model/queues/schedule.ts';
+import { lastSequence } from '../../../records/batch.ts';
 import { type DueEntry, packEntries, unpackEntries } from './due-index.ts';
 import { HalfMessages, type HalfRecord } from './half-messages.ts';
 import { History } from './history.ts';

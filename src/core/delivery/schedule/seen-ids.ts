@@ -1,7 +1,8 @@
 /** The message ids whose deduplication window is open. An id is logged atomically with its message. */
+
+import { Usage } from '../../../model/budgets/usage.ts';
 import type { TopicId } from '../../../model/ids.ts';
-import type { ScheduleHandle } from '../../../model/schedule.ts';
-import { Usage } from '../../../model/usage.ts';
+import type { ScheduleHandle } from '../../../model/queues/schedule.ts';
 
 /** The message id, the end of its window in Unix ms, and the rest of the first message's handle. */
 export type SeenRow = readonly [messageId: string, until: number, partition: number, deliverAt: number, id: number];

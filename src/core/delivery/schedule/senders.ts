@@ -2,9 +2,10 @@
  * The recorded users of a scheduler's waiting messages. A partition numbers its messages in order, so consecutive
  * messages of one sender share a run of ids, and equal delegations are stored once.
  */
-import type { Delegation } from '../../../model/access.ts';
-import { partitionPoint } from '../../../model/collections.ts';
-import { Usage } from '../../../model/usage.ts';
+
+import { partitionPoint } from '../../../base/collections.ts';
+import type { Delegation } from '../../../model/access/access.ts';
+import { Usage } from '../../../model/budgets/usage.ts';
 
 /** Part of the storage format. */
 export interface SenderRun {

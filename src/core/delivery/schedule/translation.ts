@@ -1,6 +1,6 @@
 /** Adds another cluster's delayed, repeating and half messages and its deduplication ids to a scheduler's snapshot. */
-import { assert } from '../../../model/assert.ts';
-import { partitionPoint } from '../../../model/collections.ts';
+import { assert } from '../../../base/assert.ts';
+import { partitionPoint } from '../../../base/collections.ts';
 import { type IdMap, unknownRecord } from '../translation.ts';
 import { packEntries, unpackEntries } from './due-index.ts';
 import type { Schedule, ScheduleRecord } from './schedule.ts';

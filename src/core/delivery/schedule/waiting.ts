@@ -1,5 +1,5 @@
 /** The waiting messages of one partition. Delays and dates have an index each, because a step of the clock moves only delays. */
-import type { DueKey } from '../../../model/schedule.ts';
+import type { DueKey } from '../../../model/queues/schedule.ts';
 import { type DueEntry, DueIndex, isBefore } from './due-index.ts';
 
 export class WaitingMessages {

@@ -1,6 +1,6 @@
 /** Selects and runs a server-side assignor. Each partition of a subscribed topic goes to exactly one subscriber. */
 
-import { unreachable } from '../../../model/assert.ts';
+import { unreachable } from '../../../base/assert.ts';
 import { ASSIGNORS, type Assignor } from '../record.ts';
 import type { Assignment, Candidate, TopicShape } from './candidates.ts';
 import { assignRange } from './range.ts';

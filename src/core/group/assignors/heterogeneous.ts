@@ -3,7 +3,7 @@
  * interchangeable and form a pool. Balancing adjusts only how many partitions each member gets from each pool, in bulk;
  * the actual partitions are chosen in one pass at the end.
  */
-import { appendTo } from '../../../model/collections.ts';
+import { appendTo } from '../../../base/collections.ts';
 import type { TopicId } from '../../../model/ids.ts';
 import { type PartitionKey, partitionKey, topicOf } from '../partition-sets.ts';
 import { type Assignment, type Candidate, subscribersOf, type TopicShape } from './candidates.ts';

@@ -1,7 +1,7 @@
 /** One group of the classic protocol, and its members. */
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import { type Fault, type FaultCode, fault } from '../../../model/faults.ts';
-import type { Joined, Phase, Protocol } from '../../../model/group.ts';
+import type { Joined, Phase, Protocol } from '../../../model/groups/group.ts';
 import type { Generation } from '../generation.ts';
 import {
   bytesOf,

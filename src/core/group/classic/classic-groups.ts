@@ -2,11 +2,11 @@
  * A coordinator's in-memory classic groups. An entry is created by a join or a replay, and removed with its last
  * member.
  */
-import type { Allowance } from '../../../model/access.ts';
+import type { Allowance } from '../../../model/access/access.ts';
+import type { HeapCharge } from '../../../model/budgets/heap-charge.ts';
+import { Usage } from '../../../model/budgets/usage.ts';
 import type { Fault } from '../../../model/faults.ts';
-import type { HeapCharge } from '../../../model/heap-charge.ts';
 import { GROUP_BYTES_MAX } from '../../../model/limits.ts';
-import { Usage } from '../../../model/usage.ts';
 import type { Group } from '../group.ts';
 import type { Shared } from './classic-group.ts';
 import { ClassicGroup } from './classic-group.ts';

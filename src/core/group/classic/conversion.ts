@@ -3,8 +3,8 @@
  * and downgraded when the last one leaves. Members keep their partitions across the change, so no partition has two
  * owners.
  */
-import { assert } from '../../../model/assert.ts';
-import type { NamedPartitions } from '../../../model/group.ts';
+import { assert } from '../../../base/assert.ts';
+import type { NamedPartitions } from '../../../model/groups/group.ts';
 import { viewOf } from '../consumer/reconcile.ts';
 import type { Group } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';

@@ -3,7 +3,7 @@
  * supplies their decoded form where it can.
  */
 import type { Fault } from '../../../model/faults.ts';
-import type { Joined, NamedPartitions, Protocol, Synced } from '../../../model/group.ts';
+import type { Joined, NamedPartitions, Protocol, Synced } from '../../../model/groups/group.ts';
 import type { ClassicProtocol, GroupRecord } from '../record.ts';
 
 /** A member with an unknown subscription is assumed to read every topic. */

@@ -4,7 +4,7 @@
  * reconciliation step.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
-import type { InGeneration, Join, Joined, Sync, Synced } from '../../../model/group.ts';
+import type { InGeneration, Join, Joined, Sync, Synced } from '../../../model/groups/group.ts';
 import { CLIENT_ID_CHARS_MAX, GROUP_MEMBERS_MAX } from '../../../model/limits.ts';
 import { refreshGroup, type Steps } from '../consumer/heartbeat.ts';
 import { isBehind, reconcile } from '../consumer/reconcile.ts';

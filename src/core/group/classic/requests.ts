@@ -3,10 +3,10 @@
  * membership (KIP-345, KIP-814).
  */
 
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
-import type { InGeneration, Join, NamedPartitions, Sync } from '../../../model/group.ts';
-import { CLASSIC_SESSION_MS } from '../../../model/group-settings.ts';
+import type { InGeneration, Join, NamedPartitions, Sync } from '../../../model/groups/group.ts';
+import { CLASSIC_SESSION_MS } from '../../../model/groups/group-settings.ts';
 import {
   CLIENT_ID_CHARS_MAX,
   GROUP_BYTES_MAX,

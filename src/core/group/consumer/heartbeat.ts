@@ -7,9 +7,9 @@
  * - A heartbeat that would release partitions may be a delayed one if it arrives on an older connection than the member
  *   last used, so the coordinator responds with `OVERLOADED`. A live client retries it.
  */
-import type { Principal } from '../../../model/access.ts';
+import type { Principal } from '../../../model/access/access.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
-import type { TopicPartitions } from '../../../model/group.ts';
+import type { TopicPartitions } from '../../../model/groups/group.ts';
 import {
   CLIENT_ID_CHARS_MAX,
   GROUP_MEMBERS_MAX,

@@ -1,6 +1,6 @@
 /** How long the offsets of a plugin, a connector or keyed actors are needed. Their groups have no members to say so. */
-import { type Component, consumesTopic } from '../../../model/components.ts';
-import { matchesTopic } from '../../../model/plugins.ts';
+import { type Component, consumesTopic } from '../../../model/components/components.ts';
+import { matchesTopic } from '../../../model/components/plugins.ts';
 import type { Topics } from '../groups.ts';
 
 /**

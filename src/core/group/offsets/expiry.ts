@@ -4,7 +4,7 @@
  * unsubscribed topics expire. Only Kafka's groups and those of components expire with unread messages.
  */
 
-import type { Component } from '../../../model/components.ts';
+import type { Component } from '../../../model/components/components.ts';
 import { CONSUMER } from '../classic/member.ts';
 import type { Steps } from '../consumer/heartbeat.ts';
 import type { Group } from '../group.ts';

@@ -2,15 +2,16 @@
  * Encodes a feed's entries as Kafka's `__consumer_offsets` does: OffsetCommitKey (version 1) with OffsetCommitValue, and
  * GroupMetadataKey (version 2) with GroupMetadataValue. Values have version 3, the last without tagged fields.
  */
-import { BATCH_HEADER_BYTES, stampBatch } from '../../../model/batch.ts';
-import { BatchBuilder } from '../../../model/batch-builder.ts';
-import { writeBigInt64, writeInt16, writeInt32 } from '../../../model/bytes.ts';
-import { epochMarkerBatch } from '../../../model/control.ts';
-import { join } from '../../../model/copy.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+
+import { writeBigInt64, writeInt16, writeInt32 } from '../../../base/bytes.ts';
+import { join } from '../../../base/copy.ts';
+import type { Crc32c } from '../../../base/crc.ts';
+import { utf8Bytes, writeUtf8 } from '../../../base/text.ts';
 import type { Epoch, Offset } from '../../../model/ids.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
-import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
+import { BATCH_HEADER_BYTES, stampBatch } from '../../../records/batch.ts';
+import { BatchBuilder } from '../../../records/batch-builder.ts';
+import { epochMarkerBatch } from '../../../records/control.ts';
 import type { Generation } from '../generation.ts';
 import type { Groups } from '../groups.ts';
 import type { Change, OffsetsFeed } from './feed.ts';

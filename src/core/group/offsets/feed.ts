@@ -5,7 +5,7 @@
  * Its first offset is its creation time in microseconds, and so above every offset of an earlier feed. A reader that
  * continues after a restart or failover therefore gets the whole state again, and misses no group's latest commit.
  */
-import { partitionPoint } from '../../../model/collections.ts';
+import { partitionPoint } from '../../../base/collections.ts';
 import type { TopicId } from '../../../model/ids.ts';
 import { KIB } from '../../../model/limits.ts';
 import { type Committed, committedOf, type Group } from '../group.ts';

@@ -3,7 +3,7 @@
  * current generation or epoch may commit, and so may any client while the group is empty.
  */
 import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
-import type { KafkaCommit } from '../../../model/group.ts';
+import type { KafkaCommit } from '../../../model/groups/group.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../model/limits.ts';
 import { CONSUMER } from '../classic/member.ts';

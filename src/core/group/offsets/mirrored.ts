@@ -1,6 +1,6 @@
 /** Stores the offsets that a group has committed at a mirror's source, unless the group is in use here. */
 import { failed, fault, ok, type Result } from '../../../model/faults.ts';
-import type { KafkaCommit } from '../../../model/group.ts';
+import type { KafkaCommit } from '../../../model/groups/group.ts';
 import type { TopicId } from '../../../model/ids.ts';
 import { MIRRORED_COMMIT } from '../../../model/mirror/link.ts';
 import type { Groups, Topics } from '../groups.ts';

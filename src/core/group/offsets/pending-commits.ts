@@ -3,7 +3,7 @@
  * validated (KIP-447); a request without a member id is fenced only by its transactional id.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import type { KafkaCommit } from '../../../model/group.ts';
+import type { KafkaCommit } from '../../../model/groups/group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import type { GroupRecord } from '../record.ts';
 import { commitKafkaOffsets, type Moment } from './kafka-commits.ts';

@@ -2,6 +2,10 @@
  * Rewrites a batch without the records that compaction removes. Remaining records keep their offsets, and the batch
  * keeps its offset range.
  */
+
+import { writeInt16, writeInt32, writeInt64 } from '../../../base/bytes.ts';
+import type { Crc32c } from '../../../base/crc.ts';
+import { DECOMPRESSED_BYTES_MAX } from '../../../model/limits.ts';
 import {
   BATCH_CHECKED_FROM,
   BATCH_HEADER_BYTES,
@@ -14,13 +18,10 @@ import {
   readMaxTimestamp,
   readRecordCount,
   TRANSACTIONAL_FLAG,
-} from '../../../model/batch.ts';
-import type { Codecs } from '../../../model/batch-policy.ts';
-import { writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
-import type { Crc32c } from '../../../model/crc.ts';
-import { DECOMPRESSED_BYTES_MAX } from '../../../model/limits.ts';
-import { Records, skipNullable } from '../../../model/record.ts';
-import { VarintReader, varintBytes, writeVarint } from '../../../model/varint.ts';
+} from '../../../records/batch.ts';
+import type { Codecs } from '../../../records/batch-policy.ts';
+import { Records, skipNullable } from '../../../records/record.ts';
+import { VarintReader, varintBytes, writeVarint } from '../../../records/varint.ts';
 
 /** Most that a record can grow when its timestamp delta is re-encoded, including its length prefix. */
 const REBASE_BYTES_MAX = 10;

@@ -10,6 +10,9 @@
  * back without them.
  */
 
+import type { Crc32c } from '../../../base/crc.ts';
+import type { Offset, PartitionId } from '../../../model/ids.ts';
+import { TIMESTAMP_MIN } from '../../../model/limits.ts';
 import {
   CONTROL_FLAG,
   DELETE_HORIZON_FLAG,
@@ -24,12 +27,9 @@ import {
   readProducerId,
   readRecordCount,
   TRANSACTIONAL_FLAG,
-} from '../../../model/batch.ts';
-import type { Codecs } from '../../../model/batch-policy.ts';
-import { isTransactional, readMarker } from '../../../model/control.ts';
-import type { Crc32c } from '../../../model/crc.ts';
-import type { Offset, PartitionId } from '../../../model/ids.ts';
-import { TIMESTAMP_MIN } from '../../../model/limits.ts';
+} from '../../../records/batch.ts';
+import type { Codecs } from '../../../records/batch-policy.ts';
+import { isTransactional, readMarker } from '../../../records/control.ts';
 import { COMPACTED_FLAG, ENTRY_BYTES, INDEX_SEED, writeEntry } from '../format/entry.ts';
 import { type ScanPiece, scanPiece } from '../inspect/checksum-scan.ts';
 import { OpenBatch, type RawRecord, rewriteBatch } from './batch-filter.ts';

@@ -6,7 +6,7 @@
  * slot: hash 16 bytes | offset + 1 i64 (0: free)
  * ```
  */
-import { readInt64, writeInt64 } from '../../../model/bytes.ts';
+import { readInt64, writeInt64 } from '../../../base/bytes.ts';
 
 export const HASH_BYTES = 16;
 const SLOT_BYTES = 24;

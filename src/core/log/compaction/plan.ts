@@ -8,7 +8,7 @@
  */
 
 import type { Offset } from '../../../model/ids.ts';
-import { isCompacted } from '../../../model/topic.ts';
+import { isCompacted } from '../../../model/topics/topic.ts';
 import type { SegmentRecord } from '../format/manifest.ts';
 import { type PartitionLog, SEGMENT_ENTRIES_MAX } from '../partition/partition-log.ts';
 import { fromRecord, isSealed, type Segment } from '../partition/segment.ts';

@@ -1,7 +1,8 @@
 /** The cleaner's filter for erasure. It runs in a pool thread, and also describes the records that remain. */
-import { readBaseTimestamp } from '../../../model/batch.ts';
-import { parseReportId } from '../../../model/job.ts';
-import { headerText, PROPERTY } from '../../../model/properties.ts';
+
+import { parseReportId } from '../../../model/queues/job.ts';
+import { readBaseTimestamp } from '../../../records/batch.ts';
+import { headerText, PROPERTY } from '../../../records/properties.ts';
 import type { OpenBatch } from './batch-filter.ts';
 import { cover, type HeldOffsets, isHeld, type OffsetRange } from './held-offsets.ts';
 

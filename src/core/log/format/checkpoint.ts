@@ -11,11 +11,11 @@
  * recovery can finish the deletion. A replica that has moved to another node leaves three small files on its old node,
  * until its topic is deleted.
  */
-import { readUint32, writeInt32 } from '../../../model/bytes.ts';
-import { join } from '../../../model/copy.ts';
-import type { Crc32c } from '../../../model/crc.ts';
-import type { EpochHistory } from '../../../model/epoch-history.ts';
+import { readUint32, writeInt32 } from '../../../base/bytes.ts';
+import { join } from '../../../base/copy.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Offset } from '../../../model/ids.ts';
+import type { EpochHistory } from '../../../model/topics/epoch-history.ts';
 import type { TailBatch } from '../partition/replay.ts';
 import type { ProducersSnapshot } from '../producers/producers.ts';
 import { decodeChecked, encodeChecked } from './checksummed-json.ts';

@@ -1,5 +1,5 @@
 /** Format of small metadata files: one line of JSON, then its CRC-32C as a line of eight hex digits. */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 
 /** Length of the checksum line. */
 export const CHECK_BYTES = 9;

@@ -13,6 +13,10 @@
  * A segment index uses {@link INDEX_SEED}. The journal derives the seed from the file sequence and write group number,
  * so leftovers in a recycled file fail the check.
  */
+
+import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../../base/bytes.ts';
+import { type Crc32c, shortCrc32c } from '../../../base/crc.ts';
+import type { Epoch, Offset, PartitionId } from '../../../model/ids.ts';
 import {
   BATCH_MAGIC,
   hasValidCrc,
@@ -22,10 +26,7 @@ import {
   readEpoch,
   readLastOffsetDelta,
   readMagic,
-} from '../../../model/batch.ts';
-import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
-import { type Crc32c, shortCrc32c } from '../../../model/crc.ts';
-import type { Epoch, Offset, PartitionId } from '../../../model/ids.ts';
+} from '../../../records/batch.ts';
 
 export const ENTRY_BYTES = 64;
 const CHECKED_BYTES = 60;

@@ -3,10 +3,10 @@
  * comes from the segment indexes and the journal instead.
  */
 
-import type { SavedAppendTimes } from '../../../model/append-runs.ts';
-import type { Crc32c } from '../../../model/crc.ts';
-import type { EpochHistory } from '../../../model/epoch-history.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
+import type { EpochHistory } from '../../../model/topics/epoch-history.ts';
+import type { SavedAppendTimes } from '../../../records/append-runs.ts';
 import { decodeChecked, encodeChecked } from './checksummed-json.ts';
 
 export const MANIFEST_VERSION = 2;

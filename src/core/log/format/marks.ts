@@ -5,8 +5,8 @@
  *
  *     durable i64 | committed i64 | flushed i64 | checkpoint u32 | CRC-32C of these bytes, seeded with the id u32
  */
-import { readInt64, readUint32, writeInt32, writeInt64 } from '../../../model/bytes.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { readInt64, readUint32, writeInt32, writeInt64 } from '../../../base/bytes.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { PartitionId } from '../../../model/ids.ts';
 import { CHECKPOINT_NUMBER_MAX } from './checkpoint.ts';
 

@@ -14,9 +14,9 @@
  * Rows are sorted by partition. The file's name has their number, so either copy of the directory can be found without
  * the other.
  */
-import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
-import { partitionPoint } from '../../../model/collections.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { readInt32, readInt64, readUint32, writeInt16, writeInt32, writeInt64 } from '../../../base/bytes.ts';
+import { partitionPoint } from '../../../base/collections.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Epoch, Offset, PartitionId } from '../../../model/ids.ts';
 import { ceilBlock } from '../partition/chunk.ts';
 import type { TailBatch } from '../partition/replay.ts';

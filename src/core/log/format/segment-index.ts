@@ -2,7 +2,7 @@
  * A loaded segment index: one entry per batch, searchable by offset and timestamp. Corrupt entries are replaced in
  * memory by placeholders for the offset range between their intact neighbours.
  */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { findEntry } from '../partition/chunk.ts';
 import {

@@ -4,9 +4,9 @@
  *
  *     header length u32 | header (checksummed JSON) | record batches
  */
-import { readUint32, writeInt32 } from '../../../model/bytes.ts';
-import { join } from '../../../model/copy.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { readUint32, writeInt32 } from '../../../base/bytes.ts';
+import { join } from '../../../base/copy.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { decodeChecked, encodeChecked } from './checksummed-json.ts';
 
 export const SET_ASIDE_FOLDER = 'set-aside';

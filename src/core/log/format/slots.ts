@@ -2,7 +2,7 @@
  * A two-slot file for frequently rewritten state. Each write overwrites the older slot, so a torn write leaves the
  * other intact; the higher sequence number wins. A slot is checksummed JSON padded with zeros.
  */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { PartitionId } from '../../../model/ids.ts';
 import { BLOCK_BYTES } from '../../../model/limits.ts';
 import { CHECK_BYTES, decodeChecked, encodeChecked } from './checksummed-json.ts';

@@ -15,9 +15,9 @@
  * A dense group (format 9) is padded only to a multiple of 8 bytes, so that the groups between two fsyncs share blocks.
  * After the last of them, zeros fill the block.
  */
-import { readInt64, readUint32, writeInt32, writeInt64 } from '../../../model/bytes.ts';
-import { copyBytes } from '../../../model/copy.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { readInt64, readUint32, writeInt32, writeInt64 } from '../../../base/bytes.ts';
+import { copyBytes } from '../../../base/copy.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { BLOCK_BYTES } from '../../../model/limits.ts';
 import { DIRECT_FLAG, ENTRY_BYTES, isEntryValid, readEntryFlags, readEntryLength, reseedEntries } from './entry.ts';
 

@@ -1,5 +1,5 @@
 /** Verifies part of a segment against its index entries. Runs in a pool thread. */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { ENTRY_BYTES, mismatch, readEntry } from '../format/entry.ts';
 
 export interface ScanPiece {

@@ -3,8 +3,8 @@
  * and verifies headers, entries, batches and padding.
  */
 
-import { appendTo } from '../../../model/collections.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { appendTo } from '../../../base/collections.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { DIRECT_FLAG, type Entry, mismatch, readEntry } from '../format/entry.ts';
 import {

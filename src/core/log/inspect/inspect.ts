@@ -2,7 +2,7 @@
  * Read-only partition checks for `log dump` and `log verify`: index entries, batches, padding, and agreement with the
  * manifest.
  */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import {
   COMPACTED_FLAG,

@@ -1,5 +1,5 @@
 /** Inputs, effects and options of the journal state machine in journal.ts. */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import type { Memory } from '../partition/chunk.ts';

@@ -3,10 +3,10 @@
  * ones for reuse.
  */
 
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
+import { NumberMap } from '../../../base/number-map.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
-import { NumberMap } from '../../../model/number-map.ts';
 import { ceilBlock } from '../partition/chunk.ts';
 
 /**

@@ -2,8 +2,8 @@
  * Tracks in-flight journal writes and their buffers. Writes may finish in any order but take effect in submission
  * order.
  */
-import { assert } from '../../../model/assert.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { assert } from '../../../base/assert.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { type GroupHeader, GroupWriter } from '../format/write-group.ts';
 import type { JournalError, Store } from './effect.ts';
 

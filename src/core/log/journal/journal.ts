@@ -10,11 +10,11 @@
  * begins a new block. The kernel writes cached pages in any order, so a crash can leave gaps. Recovery stops at the
  * first gap after the last group that is known to be durable.
  */
-import { assert } from '../../../model/assert.ts';
-import { isControl, readMarker } from '../../../model/control.ts';
+import { assert } from '../../../base/assert.ts';
 import { type Fault, fault } from '../../../model/faults.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { BLOCK_BYTES, BRIEF_FLUSH_MS, MIB } from '../../../model/limits.ts';
+import { isControl, readMarker } from '../../../records/control.ts';
 import { readEntryDurable, readEntryLength, readEntryNext } from '../format/entry.ts';
 import {
   type JournalEffect,

@@ -1,5 +1,5 @@
 /** FIFO queue of batches waiting for a journal write. */
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import { KIB } from '../../../model/limits.ts';
 import { readEntryNext } from '../format/entry.ts';
 import { groupBytes } from '../format/write-group.ts';

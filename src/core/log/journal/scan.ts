@@ -2,7 +2,7 @@
  * Journal recovery. Parses files one window at a time, skipping past corrupt groups, then classifies a shard's series
  * of files: a torn tail is truncated, and damage is preserved and reported.
  */
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
 import { DIRECT_FLAG, mismatch, readEntry } from '../format/entry.ts';
 import {

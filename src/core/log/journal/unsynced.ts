@@ -2,8 +2,9 @@
  * Tracks journal data that is written but not fsynced. `interval` topics have already acknowledged some of it. If the
  * file fails, their partitions hold the only copy and must store it again in the next file.
  */
+
+import { NumberMap } from '../../../base/number-map.ts';
 import type { Offset, PartitionId } from '../../../model/ids.ts';
-import { NumberMap } from '../../../model/number-map.ts';
 import { readEntryNext } from '../format/entry.ts';
 import type { Store } from './effect.ts';
 

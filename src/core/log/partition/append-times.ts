@@ -5,7 +5,7 @@
  * The list has a fixed maximum length. An entry's time is only an upper bound: merging entries, or estimating what a crash
  * has lost, lets messages expire late, but never early.
  */
-import { type AppendRun, readFirstTimestamp, type SavedAppendTimes } from '../../../model/append-runs.ts';
+import { type AppendRun, readFirstTimestamp, type SavedAppendTimes } from '../../../records/append-runs.ts';
 import type { Segment } from './segment.ts';
 
 /** Covers a producer's linger and the network. A message can expire this much before its append plus its time to live. */

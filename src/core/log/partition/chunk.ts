@@ -2,11 +2,11 @@
  * An in-memory piece of a segment's tail, with the index entries of its batches. A chunk starts on a block boundary and
  * repeats that block's earlier bytes, so it can be written with O_DIRECT. A batch never spans chunks.
  */
-import { assert } from '../../../model/assert.ts';
-import { stampBatch } from '../../../model/batch.ts';
-import { copyBytes } from '../../../model/copy.ts';
+import { assert } from '../../../base/assert.ts';
+import { copyBytes } from '../../../base/copy.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { BLOCK_BYTES } from '../../../model/limits.ts';
+import { stampBatch } from '../../../records/batch.ts';
 import {
   DAMAGED_FLAG,
   ENTRY_BYTES,

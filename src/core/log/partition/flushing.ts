@@ -1,9 +1,9 @@
 /** Plans the disk operations that move a partition's batches from memory to its segments. */
 
-import { assert } from '../../../model/assert.ts';
-import { join } from '../../../model/copy.ts';
-import { epochAt, epochsBefore, lastEpoch } from '../../../model/epoch-history.ts';
+import { assert } from '../../../base/assert.ts';
+import { join } from '../../../base/copy.ts';
 import type { Offset } from '../../../model/ids.ts';
+import { epochAt, epochsBefore, lastEpoch } from '../../../model/topics/epoch-history.ts';
 import type { UnindexedBudget } from '../budgets.ts';
 import { ENTRY_BYTES } from '../format/entry.ts';
 import { encodeManifest, type Manifest, type SegmentRecord } from '../format/manifest.ts';

@@ -3,7 +3,7 @@
  * batches are packed, so a truncation never reaches them. They keep their place in the segment, whose file they enter
  * in an ordinary flush once they are back in a chunk.
  */
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../model/limits.ts';
 import { CHECKPOINT_NUMBER_MAX } from '../format/checkpoint.ts';

@@ -4,15 +4,15 @@
  * this state.
  */
 
-import { assert } from '../../../model/assert.ts';
-import { readCrc, readLastOffsetDelta, readMaxTimestamp } from '../../../model/batch.ts';
-import { isControl } from '../../../model/control.ts';
-import type { Crc32c } from '../../../model/crc.ts';
-import { epochsBefore, NO_EPOCHS, withBatch } from '../../../model/epoch-history.ts';
+import { assert } from '../../../base/assert.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import { type Fault, failed } from '../../../model/faults.ts';
 import { type Epoch, FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../model/ids.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, KIB, MIB } from '../../../model/limits.ts';
-import { segmentMsOf, type TopicSettings } from '../../../model/topic.ts';
+import { epochsBefore, NO_EPOCHS, withBatch } from '../../../model/topics/epoch-history.ts';
+import { segmentMsOf, type TopicSettings } from '../../../model/topics/topic.ts';
+import { readCrc, readLastOffsetDelta, readMaxTimestamp } from '../../../records/batch.ts';
+import { isControl } from '../../../records/control.ts';
 import { DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { MemoryClaim } from '../memory-topics.ts';
 import type { ProducersSnapshot } from '../producers/producers.ts';

@@ -3,9 +3,9 @@
  * from damage. The same code runs after an actor, thread or process crash.
  */
 
-import { assert } from '../../../model/assert.ts';
-import { withBatch } from '../../../model/epoch-history.ts';
+import { assert } from '../../../base/assert.ts';
 import { FIRST_USER_PARTITION, type Offset } from '../../../model/ids.ts';
+import { withBatch } from '../../../model/topics/epoch-history.ts';
 import { COMPACTED_FLAG, DAMAGED_FLAG, DIRECT_FLAG, type Entry } from '../format/entry.ts';
 import type { Manifest } from '../format/manifest.ts';
 import type { SegmentIndex } from '../format/segment-index.ts';

@@ -4,12 +4,12 @@
  */
 
 import { VHOST_TOPIC_MARK } from '../../../model/amqp/mapping.ts';
-import { epochsFrom } from '../../../model/epoch-history.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
 import { DEFAULT_TOPIC_MARK } from '../../../model/mqtt/mapping.ts';
-import { RELOCATION_LOG } from '../../../model/queue.ts';
-import { isTiered, mayExpire, segmentMsOf, type TopicSettings, usesRemoteStore } from '../../../model/topic.ts';
+import { RELOCATION_LOG } from '../../../model/queues/queue.ts';
+import { epochsFrom } from '../../../model/topics/epoch-history.ts';
+import { isTiered, mayExpire, segmentMsOf, type TopicSettings, usesRemoteStore } from '../../../model/topics/topic.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { isSealed, type Segment } from './segment.ts';
 import { ageOf } from './segment-age.ts';

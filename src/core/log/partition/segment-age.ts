@@ -3,7 +3,7 @@
  * append and its largest record timestamp, because a producer's timestamp says nothing about how long the consumers have
  * had to read a record. If the time of the append is unknown, an upper bound is used: data may expire late, but never early.
  */
-import { readBaseTimestamp, readMaxTimestamp } from '../../../model/batch.ts';
+import { readBaseTimestamp, readMaxTimestamp } from '../../../records/batch.ts';
 import type { Segment } from './segment.ts';
 
 /** A timestamp further ahead is taken for a mistake, such as microseconds, that would block retention forever. */

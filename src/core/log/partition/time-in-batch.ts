@@ -1,4 +1,6 @@
 /** Finds the first record at or after a timestamp within one batch, for ListOffsets. */
+
+import type { Offset } from '../../../model/ids.ts';
 import {
   codecOf,
   LOG_APPEND_TIME_FLAG,
@@ -6,9 +8,8 @@ import {
   readBaseOffset,
   readBaseTimestamp,
   readMaxTimestamp,
-} from '../../../model/batch.ts';
-import type { Codecs } from '../../../model/batch-policy.ts';
-import type { Offset } from '../../../model/ids.ts';
+} from '../../../records/batch.ts';
+import type { Codecs } from '../../../records/batch-policy.ts';
 import { OpenBatch } from '../compaction/batch-filter.ts';
 
 export interface TimePiece {

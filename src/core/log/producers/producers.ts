@@ -8,6 +8,10 @@
  * cannot know that it was evicted; UNKNOWN_PRODUCER is never returned.
  */
 
+import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
+import { id, type Offset } from '../../../model/ids.ts';
+import { PRODUCER_BATCHES_KEPT, PRODUCERS_PER_PARTITION_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../../model/limits.ts';
+import { isBrokerProducer } from '../../../model/topics/broker-producer.ts';
 import {
   lastSequence,
   NO_PRODUCER,
@@ -19,12 +23,8 @@ import {
   readProducerEpoch,
   readProducerId,
   SEQUENCE_MAX,
-} from '../../../model/batch.ts';
-import { isBrokerProducer } from '../../../model/broker-producer.ts';
-import { isControl, isTransactional, readCoordinatorEpoch, readMarker } from '../../../model/control.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
-import { id, type Offset } from '../../../model/ids.ts';
-import { PRODUCER_BATCHES_KEPT, PRODUCERS_PER_PARTITION_MAX, REQUESTS_IN_FLIGHT_MAX } from '../../../model/limits.ts';
+} from '../../../records/batch.ts';
+import { isControl, isTransactional, readCoordinatorEpoch, readMarker } from '../../../records/control.ts';
 import { isTable, PartitionTransactions, type TransactionsSnapshot } from './transactions.ts';
 
 export type Verdict =

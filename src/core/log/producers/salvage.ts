@@ -12,6 +12,9 @@
  * journal also adds an empty group after an abort marker, because the loss of its very last write would look like a
  * torn tail.
  */
+
+import { readInt32 } from '../../../base/bytes.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 import {
   BATCH_HEADER_BYTES,
   hasValidCrc,
@@ -20,10 +23,8 @@ import {
   readCrc,
   readNextOffset,
   stampBatch,
-} from '../../../model/batch.ts';
-import { readInt32 } from '../../../model/bytes.ts';
-import { markerBatch } from '../../../model/control.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+} from '../../../records/batch.ts';
+import { markerBatch } from '../../../records/control.ts';
 import type { Entry } from '../format/entry.ts';
 import type { Producers } from './producers.ts';
 import type { PartitionTransactions } from './transactions.ts';

@@ -2,7 +2,7 @@
  * Keeps the producer state of a shard's partitions within its budget. Every client restart creates a producer that soon
  * writes to every partition, so a limit per partition would not protect the heap.
  */
-import { HeapBudget } from '../../../model/heap-account.ts';
+import { HeapBudget } from '../../../model/budgets/heap-account.ts';
 import type { PartitionId } from '../../../model/ids.ts';
 import { KIB } from '../../../model/limits.ts';
 import type { Producers } from './producers.ts';

@@ -2,7 +2,7 @@
  * Tracks one partition's open and aborted transactions and its last stable offset. It is updated and rolled back
  * together with the producer state.
  */
-import { partitionPoint } from '../../../model/collections.ts';
+import { partitionPoint } from '../../../base/collections.ts';
 import type { Offset } from '../../../model/ids.ts';
 
 /** An aborted transaction, as listed in a fetch response. It extends to the producer's next marker. */

@@ -1,15 +1,15 @@
 /** Removes the records that do not match a filter from fetched batches. Runs in a pool thread. */
 
-import { readBaseOffset, readNextOffset, readRecordCount } from '../../../model/batch.ts';
-import type { Codecs } from '../../../model/batch-policy.ts';
-import { isControl } from '../../../model/control.ts';
-import { join } from '../../../model/copy.ts';
-import type { Crc32c } from '../../../model/crc.ts';
+import { join } from '../../../base/copy.ts';
+import type { Crc32c } from '../../../base/crc.ts';
+import { compileFilter } from '../../../filter/filter.ts';
 import { ok, type Result } from '../../../model/faults.ts';
-import { compileFilter } from '../../../model/filter/filter.ts';
 import type { Offset } from '../../../model/ids.ts';
-import { Records } from '../../../model/record.ts';
-import { type Layout, type LayoutOf, schemaIdOf } from '../../../model/values/layout.ts';
+import { readBaseOffset, readNextOffset, readRecordCount } from '../../../records/batch.ts';
+import type { Codecs } from '../../../records/batch-policy.ts';
+import { isControl } from '../../../records/control.ts';
+import { Records } from '../../../records/record.ts';
+import { type Layout, type LayoutOf, schemaIdOf } from '../../../records/values/layout.ts';
 import { OpenBatch, rewriteBatch } from '../compaction/batch-filter.ts';
 import { type Opened, openBatches } from './open-batches.ts';
 

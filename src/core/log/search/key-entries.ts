@@ -1,11 +1,11 @@
 /** Extracts the key index's entries from batches. Runs in a pool thread, unless they are small. */
 
-import { readCrc, readNextOffset, readRecordCount } from '../../../model/batch.ts';
-import { isControl } from '../../../model/control.ts';
-import { extraKeys } from '../../../model/filter/query.ts';
-import { hashKey } from '../../../model/key-hash.ts';
-import { PROPERTY } from '../../../model/properties.ts';
-import { type Decompress, Records } from '../../../model/record.ts';
+import { extraKeys } from '../../../filter/query.ts';
+import { readCrc, readNextOffset, readRecordCount } from '../../../records/batch.ts';
+import { isControl } from '../../../records/control.ts';
+import { hashKey } from '../../../records/key-hash.ts';
+import { PROPERTY } from '../../../records/properties.ts';
+import { type Decompress, Records } from '../../../records/record.ts';
 import { packEntries } from './key-run.ts';
 import { openBatches } from './open-batches.ts';
 

@@ -7,7 +7,7 @@
  * ```
  */
 
-import type { Crc32c } from '../../../model/crc.ts';
+import type { Crc32c } from '../../../base/crc.ts';
 
 /** These fields form the file name, so a directory listing describes the whole index. */
 export interface KeyRun {

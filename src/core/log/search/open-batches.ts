@@ -1,8 +1,8 @@
 /** Decompresses the batches of a read, within the budget of one pool call. */
 
-import { BATCH_HEADER_BYTES, batchesIn, codecOf, readAttributes } from '../../../model/batch.ts';
 import { DECOMPRESSED_BYTES_MAX, MIB } from '../../../model/limits.ts';
-import type { Decompress } from '../../../model/record.ts';
+import { BATCH_HEADER_BYTES, batchesIn, codecOf, readAttributes } from '../../../records/batch.ts';
+import type { Decompress } from '../../../records/record.ts';
 
 export interface Opened {
   readonly batch: Uint8Array;

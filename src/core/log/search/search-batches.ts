@@ -1,13 +1,13 @@
 /** Finds the committed records of a read that match a query. Runs in a pool thread, unless the read is small. */
 
-import { readNextOffset } from '../../../model/batch.ts';
-import { committedIn } from '../../../model/committed-batches.ts';
-import { compileQuery, type MessageQuery } from '../../../model/filter/query.ts';
-import { hashKey } from '../../../model/key-hash.ts';
+import { compileQuery, type MessageQuery } from '../../../filter/query.ts';
 import { MIB } from '../../../model/limits.ts';
 import { contentBytes, type PublishedMessage } from '../../../model/message.ts';
-import { headerText, PROPERTY } from '../../../model/properties.ts';
-import { type Decompress, Records } from '../../../model/record.ts';
+import { readNextOffset } from '../../../records/batch.ts';
+import { committedIn } from '../../../records/committed-batches.ts';
+import { hashKey } from '../../../records/key-hash.ts';
+import { headerText, PROPERTY } from '../../../records/properties.ts';
+import { type Decompress, Records } from '../../../records/record.ts';
 import { openBatches } from './open-batches.ts';
 
 export interface SearchInput {

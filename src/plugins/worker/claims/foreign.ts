@@ -11,7 +11,7 @@ import { CallboardError } from '../../../client/errors.ts';
 import type { ReceivedMessage } from '../../../client/received-message.ts';
 import type { Offset, PartitionId, PartitionIndex } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
-import { textHeader } from '../../../model/properties.ts';
+import { textHeader } from '../../../records/properties.ts';
 import type { Broker } from '../../broker.ts';
 import { committedMessages, type TimedContent } from '../records.ts';
 import { placeOf, type Step } from './changes.ts';

@@ -11,7 +11,7 @@
  *
  * A response has length, correlation and, in flexible versions of all calls but ApiVersions, tagged fields.
  */
-import { readInt16, readInt32 } from '../../../model/bytes.ts';
+import { readInt16, readInt32 } from '../../../base/bytes.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
 import type { AnyCall, RequestOf, ResponseOf } from './call.ts';
 import { Reader } from './reader.ts';

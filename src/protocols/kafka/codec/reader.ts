@@ -2,9 +2,9 @@
  * Reads Kafka's primitive types from one message. Malformed input never causes a throw or an oversized allocation: the
  * reader sets `failed` and returns zeros and empty values from then on.
  */
-import { readInt16, readInt32, readInt64 } from '../../../model/bytes.ts';
-import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../../model/recent-text.ts';
-import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
+import { readInt16, readInt32, readInt64 } from '../../../base/bytes.ts';
+import { RECENT_TEXT_BYTES_MAX, readAscii } from '../../../base/recent-text.ts';
+import { utf8Bytes, writeUtf8 } from '../../../base/text.ts';
 
 export type Values = Record<string, unknown>;
 

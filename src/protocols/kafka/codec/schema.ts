@@ -3,7 +3,7 @@
  * into read and write closures with no version checks. Property names come only from schemas, never from the wire. A
  * field with a default is optional when writing, and reads as that default in versions that lack it.
  */
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import { NO_UUID, type Reader } from './reader.ts';
 import { compileStruct } from './struct.ts';
 import type { Codec, CodecOptions, Field, Members, Nullable, ReadOf, Type, WriteOf } from './types.ts';

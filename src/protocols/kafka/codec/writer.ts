@@ -2,9 +2,9 @@
  * Encodes successive messages in Kafka's primitive types. Fields go into blocks that are never overwritten, so a
  * response can safely wait for the socket. Records are not copied: they are emitted as views between slices of a block.
  */
-import { assert } from '../../../model/assert.ts';
-import { writeBigInt64, writeInt16, writeInt32, writeInt64 } from '../../../model/bytes.ts';
-import { utf8Bytes, writeUtf8 } from '../../../model/text.ts';
+import { assert } from '../../../base/assert.ts';
+import { writeBigInt64, writeInt16, writeInt32, writeInt64 } from '../../../base/bytes.ts';
+import { utf8Bytes, writeUtf8 } from '../../../base/text.ts';
 import { STRING_BYTES_MAX } from './reader.ts';
 
 /**

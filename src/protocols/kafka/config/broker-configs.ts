@@ -1,10 +1,10 @@
 /** The read-only broker configs that Kafka clients and tools look up. */
 
-import { CLASSIC_SESSION_MS } from '../../../model/group-settings.ts';
-import type { HostPort } from '../../../model/host-port.ts';
+import type { HostPort } from '../../../base/host-port.ts';
+import { CLASSIC_SESSION_MS } from '../../../model/groups/group-settings.ts';
 import { FETCH_BYTES_MAX } from '../../../model/limits.ts';
 import { writeQuorum } from '../../../model/metadata/cluster.ts';
-import type { TopicSettings } from '../../../model/topic.ts';
+import type { TopicSettings } from '../../../model/topics/topic.ts';
 import { LONG_BYTES_MAX } from '../long-produce.ts';
 import type { Broker } from '../service.ts';
 import { allBrokers, defaultReplicas } from '../topology.ts';

@@ -4,7 +4,7 @@
  * and reported back, so that tools which copy or reconcile topics see what they set.
  */
 
-import { assert } from '../../../model/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import {
   type ConfigTextChange,
@@ -13,8 +13,8 @@ import {
   TOPIC_SETTINGS,
   type Topic,
   type TopicSettings,
-} from '../../../model/topic.ts';
-import { KAFKA_VALUES } from '../../../model/topic-setting-text.ts';
+} from '../../../model/topics/topic.ts';
+import { KAFKA_VALUES } from '../../../model/topics/topic-setting-text.ts';
 import {
   boolean,
   cleanupPolicies,

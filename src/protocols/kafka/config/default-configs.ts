@@ -4,14 +4,14 @@
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { MoveThrottle } from '../../../model/metadata/throttles.ts';
-import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
+import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topics/topic.ts';
 import {
   type AlteredDefaults,
   compatibleDefaults,
   type DefaultsChange,
   type DefaultsScope,
   effectiveDefaults,
-} from '../../../model/topic-defaults.ts';
+} from '../../../model/topics/topic-defaults.ts';
 import { ask, type HandlerSteps } from '../handler-steps.ts';
 import type { Broker } from '../service.ts';
 import { answersFor } from '../topology.ts';

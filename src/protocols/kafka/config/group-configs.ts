@@ -10,7 +10,7 @@ import {
   type GroupBounds,
   type GroupSettingsChange,
   type GroupTime,
-} from '../../../model/group-settings.ts';
+} from '../../../model/groups/group-settings.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';

@@ -1,6 +1,7 @@
 /** Kafka's quota entities and keys. A quota belongs to either a user or a client id. */
+
+import { USER_MARK } from '../../../model/budgets/quota.ts';
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { USER_MARK } from '../../../model/quota.ts';
 
 const CLIENT = 'client-id';
 /** All entity types that Kafka defines. Filters on `ip` are valid but match nothing. */

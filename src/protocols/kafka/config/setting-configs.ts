@@ -1,7 +1,7 @@
 /** The broker configs and the logger that stand for live settings. A change applies to every node. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { OFFSET_RETENTION_MS } from '../../../model/group-settings.ts';
-import type { SettingChange, SettingValue } from '../../../model/live-settings.ts';
+import { OFFSET_RETENTION_MS } from '../../../model/groups/group-settings.ts';
+import type { SettingChange, SettingValue } from '../../../model/metadata/live-settings.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig, shown } from './configs.ts';
 

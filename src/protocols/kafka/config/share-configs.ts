@@ -1,7 +1,12 @@
 /** Maps Kafka's share group configs to the definition of the queue of the same name. */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import { isolationOf, type QueueDefinition, SHARE_DEFAULTS, type ShareSettings } from '../../../model/named-queue.ts';
-import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queue.ts';
+import {
+  isolationOf,
+  type QueueDefinition,
+  SHARE_DEFAULTS,
+  type ShareSettings,
+} from '../../../model/queues/named-queue.ts';
+import { QUEUE_DEFAULTS, type QueueSettings } from '../../../model/queues/queue.ts';
 import type { RequestOf } from '../../../requests/request.ts';
 import { configTypes } from './config-values.ts';
 import { type ConfigEntry, configSources, type DescribedConfig } from './configs.ts';

@@ -2,8 +2,9 @@
  * AlterClientQuotas: sets produce, fetch and request-time quotas by user or client id. Other quotas are rejected, because they
  * would not be enforced.
  */
+
+import type { QuotaChange } from '../../../model/budgets/quota.ts';
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import type { QuotaChange } from '../../../model/quota.ts';
 import { controllerErrorFields } from '../acls.ts';
 import { type AlterClientQuotasRequest, alterClientQuotas } from '../calls/alter-client-quotas.ts';
 import { checkQuota, clientOf, isQuotaKey, quotaKeys } from '../config/quota-entities.ts';

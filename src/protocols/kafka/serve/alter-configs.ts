@@ -1,9 +1,9 @@
 /** AlterConfigs and IncrementalAlterConfigs, for topics, groups and the broker's topic defaults, live settings and throttles. */
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
-import type { GroupSettingsChange } from '../../../model/group-settings.ts';
-import type { SettingChange } from '../../../model/live-settings.ts';
+import type { GroupSettingsChange } from '../../../model/groups/group-settings.ts';
+import type { SettingChange } from '../../../model/metadata/live-settings.ts';
 import type { MoveThrottle } from '../../../model/metadata/throttles.ts';
-import type { DefaultsChange } from '../../../model/topic-defaults.ts';
+import type { DefaultsChange } from '../../../model/topics/topic-defaults.ts';
 import type { RequestOf } from '../../../requests/request.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';

@@ -1,9 +1,9 @@
 /** AlterPartitionReassignments: starts or cancels moves. On a standalone node, the only valid one is a no-op. */
 
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import type { Result } from '../../../model/faults.ts';
 import type { NodeId, PartitionId } from '../../../model/ids.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { controllerErrorFields, errorFields } from '../acls.ts';
 import {
   type AlterPartitionReassignmentsRequest,

@@ -1,8 +1,8 @@
 /** AlterReplicaLogDirs: the broker has one log directory, so the only valid move is a no-op. */
 
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import type { Result } from '../../../model/faults.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { alterReplicaLogDirs } from '../calls/alter-replica-log-dirs.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';
 import { lookUp } from '../look-up.ts';

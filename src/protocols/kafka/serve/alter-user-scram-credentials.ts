@@ -1,5 +1,5 @@
 /** AlterUserScramCredentials (KIP-554). The changes to one user are atomic. */
-import { SCRAM_MECHANISMS } from '../../../model/access.ts';
+import { SCRAM_MECHANISMS } from '../../../model/access/access.ts';
 import type { SaltedPassword } from '../../../requests/calls/access.ts';
 import { controllerErrorFields, NO_ERROR } from '../acls.ts';
 import { alterUserScramCredentials } from '../calls/alter-user-scram-credentials.ts';

@@ -2,7 +2,7 @@
  * ConsumerGroupDescribe (KIP-848): describes groups with server-side assignment, including groups of native clients.
  */
 import type { Result } from '../../../model/faults.ts';
-import type { ConsumerReport, InspectedPartitions } from '../../../model/group.ts';
+import type { ConsumerReport, InspectedPartitions } from '../../../model/groups/group.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { type ConsumerGroupDescribeResponse, consumerGroupDescribe } from '../calls/consumer-group-describe.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';

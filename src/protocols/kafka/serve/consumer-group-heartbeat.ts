@@ -3,7 +3,7 @@
  * which is equally balanced and stable. The session timeout and heartbeat interval come from the group's settings.
  */
 import { type Fault, fault, type Result } from '../../../model/faults.ts';
-import type { TopicPartitions as GroupPartitions } from '../../../model/group.ts';
+import type { TopicPartitions as GroupPartitions } from '../../../model/groups/group.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { NAME_CHARS_MAX } from '../../../model/limits.ts';
 import type { RequestOf } from '../../../requests/request.ts';

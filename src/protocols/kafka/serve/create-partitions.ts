@@ -3,7 +3,7 @@
 import type { Fault, Result } from '../../../model/faults.ts';
 import type { NodeId } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import {
   type CreatePartitionsRequest,
   type CreatePartitionsResponse,

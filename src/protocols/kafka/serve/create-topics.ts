@@ -4,7 +4,7 @@ import type { Fault } from '../../../model/faults.ts';
 import type { NodeId } from '../../../model/ids.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
 import { REPLICAS_MAX } from '../../../model/metadata/cluster.ts';
-import { checkName, type Topic } from '../../../model/topic.ts';
+import { checkName, type Topic } from '../../../model/topics/topic.ts';
 import type { RequestOf } from '../../../requests/request.ts';
 import { type CreateTopicsRequest, type CreateTopicsResponse, createTopics } from '../calls/create-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';

@@ -3,7 +3,7 @@
  */
 import type { Fault, Result } from '../../../model/faults.ts';
 import { id, type Offset } from '../../../model/ids.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type DeleteRecordsRequest as Asked, deleteRecords } from '../calls/delete-records.ts';
 import { type ErrorCode, errorOf, errors } from '../faults.ts';

@@ -2,7 +2,7 @@
  * DeleteTopics: deletes topics by name or id. A topic that appears twice, in either form, gets a single error entry.
  */
 import { ok, type Result } from '../../../model/faults.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { type DeleteTopicsResponse, deleteTopics } from '../calls/delete-topics.ts';
 import { NO_UUID } from '../codec/reader.ts';
 import { controllerErrorOf, errors } from '../faults.ts';

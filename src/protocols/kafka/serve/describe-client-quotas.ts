@@ -1,5 +1,5 @@
 /** DescribeClientQuotas: lists the user and client-id quotas that match a filter. */
-import type { Quota } from '../../../model/quota.ts';
+import type { Quota } from '../../../model/budgets/quota.ts';
 import { errorFields } from '../acls.ts';
 import { type DescribeClientQuotasRequest, describeClientQuotas } from '../calls/describe-client-quotas.ts';
 import { ENTITY_TYPES, entityOf, quotaKeys } from '../config/quota-entities.ts';

@@ -2,7 +2,7 @@
 
 import type { Result } from '../../../model/faults.ts';
 import { LINK_CONFIG, linkText } from '../../../model/mirror/link.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import {

@@ -1,6 +1,6 @@
 /** DescribeGroups: describes classic groups. Any other group is reported as Dead, with an error from version 6. */
 import type { Result } from '../../../model/faults.ts';
-import type { ClassicReport, Phase as ClassicState } from '../../../model/group.ts';
+import type { ClassicReport, Phase as ClassicState } from '../../../model/groups/group.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { operationsOn } from '../acls.ts';
 import { type DescribeGroupsResponse, describeGroups } from '../calls/describe-groups.ts';

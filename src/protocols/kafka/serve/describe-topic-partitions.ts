@@ -1,8 +1,8 @@
 /** DescribeTopicPartitions: topics with their partitions by name, in pages. */
 
 import { ok, type Result } from '../../../model/faults.ts';
-import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
-import type { Topic } from '../../../model/topic.ts';
+import { isOffsetsTopic } from '../../../model/topics/offsets-topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { operationsOn } from '../acls.ts';
 import {
   type DescribeTopicPartitionsRequest,

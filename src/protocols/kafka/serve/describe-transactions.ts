@@ -1,6 +1,6 @@
 /** DescribeTransactions: reports the state of transactional ids and the partitions of their open transactions. */
 
-import { groupBy } from '../../../model/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import type { TopicId } from '../../../model/ids.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { type DescribeTransactionsResponse, describeTransactions } from '../calls/describe-transactions.ts';

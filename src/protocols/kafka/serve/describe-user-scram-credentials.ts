@@ -1,5 +1,5 @@
 /** DescribeUserScramCredentials (KIP-554). A null or empty list selects all users. */
-import { SCRAM_MECHANISMS } from '../../../model/access.ts';
+import { SCRAM_MECHANISMS } from '../../../model/access/access.ts';
 import { errorFields, NO_ERROR } from '../acls.ts';
 import { describeUserScramCredentials } from '../calls/describe-user-scram-credentials.ts';
 import { errors } from '../faults.ts';

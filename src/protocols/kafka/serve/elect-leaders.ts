@@ -3,10 +3,10 @@
  * unclean election would risk the data of a whole group, so it is left to `callboard cluster recover`.
  */
 
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { errorFields } from '../acls.ts';
 import { electLeaders } from '../calls/elect-leaders.ts';
 import { controllerErrorOf, errors } from '../faults.ts';

@@ -1,10 +1,10 @@
 /** Fetch: returns record batches as stored, without copying them. */
 
-import { pushWithCurrentMarkers } from '../../../model/control.ts';
 import { type Fault, ok, type Result } from '../../../model/faults.ts';
 import type { Offset } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
+import { isOffsetsTopic } from '../../../model/topics/offsets-topic.ts';
+import { pushWithCurrentMarkers } from '../../../records/control.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { checkLeaderEpoch } from '../broker-constants.ts';
 import { type FetchRequest, type FetchResponse, fetch } from '../calls/fetch.ts';

@@ -1,6 +1,6 @@
 /** ListConfigResources: lists topics, the broker, and groups with config overrides. */
 
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { errorFields } from '../acls.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { listConfigResources } from '../calls/list-config-resources.ts';

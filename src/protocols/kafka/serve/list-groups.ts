@@ -1,7 +1,7 @@
 /** ListGroups: lists classic, consumer and share groups, including groups of native clients. */
 
 import type { Fault } from '../../../model/faults.ts';
-import type { GroupState } from '../../../model/group.ts';
+import type { GroupState } from '../../../model/groups/group.ts';
 import { listGroups } from '../calls/list-groups.ts';
 import { coordinatorErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';

@@ -1,6 +1,6 @@
 /** ListPartitionReassignments: the partitions that are moving or waiting to move. */
 
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { controllerErrorFields, errorFields } from '../acls.ts';
 import { listPartitionReassignments } from '../calls/list-partition-reassignments.ts';
 import { errors } from '../faults.ts';

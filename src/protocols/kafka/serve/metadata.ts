@@ -1,8 +1,8 @@
 /** Metadata: describes the brokers and topics. Missing topics are created if both client and broker allow it. */
 
 import { ok, type Result } from '../../../model/faults.ts';
-import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
-import type { Topic } from '../../../model/topic.ts';
+import { isOffsetsTopic } from '../../../model/topics/offsets-topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { operationsOn } from '../acls.ts';
 import { type MetadataRequest, type MetadataResponse, metadata } from '../calls/metadata.ts';
 import { NO_UUID } from '../codec/reader.ts';

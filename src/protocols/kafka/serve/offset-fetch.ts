@@ -3,10 +3,10 @@
  * returns UNSTABLE_OFFSET_COMMIT.
  */
 
-import { groupBy } from '../../../model/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { type Fault, type FaultCode, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex, TopicId } from '../../../model/ids.ts';
-import { OFFSETS_TOPIC } from '../../../model/offsets-topic.ts';
+import { OFFSETS_TOPIC } from '../../../model/topics/offsets-topic.ts';
 import type { ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { type OffsetFetchRequest, type OffsetFetchResponse, offsetFetch } from '../calls/offset-fetch.ts';
 import { NO_UUID } from '../codec/reader.ts';

@@ -2,11 +2,12 @@
  * Produce: appends one batch per partition without copying it. Only Kafka-specific checks happen here; batch validation
  * is shared by all protocols.
  */
-import { batchEnd, CODEC_MASK, readAttributes, readMagic } from '../../../model/batch.ts';
-import { isTransactional } from '../../../model/control.ts';
+
 import type { Fault } from '../../../model/faults.ts';
 import { WAIT_MS_MAX } from '../../../model/limits.ts';
-import { isOffsetsTopic } from '../../../model/offsets-topic.ts';
+import { isOffsetsTopic } from '../../../model/topics/offsets-topic.ts';
+import { batchEnd, CODEC_MASK, readAttributes, readMagic } from '../../../records/batch.ts';
+import { isTransactional } from '../../../records/control.ts';
 import type { Acks, ProduceReply, ProduceRequest, TopicKey } from '../../../requests/calls/produce.ts';
 import type { RefusedReply } from '../../../requests/request.ts';
 import type { ProduceCall } from '../../session.ts';

@@ -2,14 +2,15 @@
  * ShareFetch and ShareAcknowledge. A share session belongs to a member on one node, whichever connection it uses. Leases
  * belong to the member alone, so they outlive the session and can be settled through any node.
  */
-import { readBaseOffset } from '../../../model/batch.ts';
-import { appendTo } from '../../../model/collections.ts';
+
+import { appendTo } from '../../../base/collections.ts';
 import { type Fault, failed, ok, type Result } from '../../../model/faults.ts';
+import { CLOSE_SESSION, OPEN_SESSION, type SessionStep } from '../../../model/groups/share-group.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
 import { FETCH_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX, WAIT_MS_MAX } from '../../../model/limits.ts';
-import { QUEUE_BATCH_MAX } from '../../../model/named-queue.ts';
-import type { PartitionQueueRef, Settlement } from '../../../model/queue.ts';
-import { CLOSE_SESSION, OPEN_SESSION, type SessionStep } from '../../../model/share-group.ts';
+import { QUEUE_BATCH_MAX } from '../../../model/queues/named-queue.ts';
+import type { PartitionQueueRef, Settlement } from '../../../model/queues/queue.ts';
+import { readBaseOffset } from '../../../records/batch.ts';
 import type { ReceivedPart } from '../../../requests/calls/named-queues.ts';
 import type { RequestOf as InternalRequestOf } from '../../../requests/request.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';

@@ -1,10 +1,10 @@
 /** ShareGroupHeartbeat and ShareGroupDescribe, and the share groups in ListGroups and DeleteGroups. */
 
 import { type Fault, fault, ok, type Result } from '../../../model/faults.ts';
+import type { ShareGroupReport, ShareHeartbeat } from '../../../model/groups/share-group.ts';
 import type { PartitionId } from '../../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, NAME_CHARS_MAX } from '../../../model/limits.ts';
-import type { ShareGroupReport, ShareHeartbeat } from '../../../model/share-group.ts';
-import { newUndoId } from '../../../model/undo.ts';
+import { newUndoId } from '../../../model/operations/undo.ts';
 import { operationsOn } from '../acls.ts';
 import { shareGroupDescribe } from '../calls/share-group-describe.ts';
 import { shareGroupHeartbeat } from '../calls/share-group-heartbeat.ts';

@@ -2,9 +2,9 @@
 
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { PartitionIndex } from '../../../model/ids.ts';
-import { declaredSettings } from '../../../model/named-queue.ts';
-import type { PartitionQueueRef, QueueReport } from '../../../model/queue.ts';
-import type { Topic } from '../../../model/topic.ts';
+import { declaredSettings } from '../../../model/queues/named-queue.ts';
+import type { PartitionQueueRef, QueueReport } from '../../../model/queues/queue.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { errorFields } from '../acls.ts';
 import { alterShareGroupOffsets } from '../calls/alter-share-group-offsets.ts';
 import { deleteShareGroupOffsets } from '../calls/delete-share-group-offsets.ts';

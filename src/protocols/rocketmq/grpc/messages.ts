@@ -1,5 +1,5 @@
 /** Converts gRPC messages to and from the form that remoting uses, so that both store the same records. */
-import { quoteShort } from '../../../model/text.ts';
+import { quoteShort } from '../../../base/text.ts';
 import { invalid, RocketmqError } from '../errors.ts';
 import { groupName, topicName } from '../names.ts';
 import { type RocketMessage, SHARDING_KEY } from '../records.ts';

@@ -1,5 +1,5 @@
 /** The fields of `apache.rocketmq.v2` that the broker uses. Messages that it only echoes are declared as bytes. */
-import type { GrpcMethod } from '../../../model/rocketmq.ts';
+import type { GrpcMethod } from '../../../model/rocketmq/options.ts';
 import { bool, bytes, float, int, message, millis, string, type ValueOf } from './protobuf.ts';
 
 export const CODE = { ok: 20_000, multipleResults: 30_000, messageNotFound: 40_401 } as const;

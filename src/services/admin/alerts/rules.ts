@@ -1,10 +1,10 @@
 /** Alert rules, and the values that they can watch. */
 
-import { expiresSoon } from '../../../model/certificates.ts';
-import { groupBy } from '../../../model/collections.ts';
-import { type Holder, holderText } from '../../../model/holders.ts';
-import type { ManualSection } from '../../../model/manual.ts';
-import type { MetricName } from '../../../model/metrics.ts';
+import { groupBy } from '../../../base/collections.ts';
+import { expiresSoon } from '../../../model/access/certificates.ts';
+import type { MetricName } from '../../../model/activity/metrics.ts';
+import type { ManualSection } from '../../../model/manual/manual.ts';
+import { type Holder, holderText } from '../../../model/topics/holders.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { diskUsed, gaugesOf, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
 import { APP_SERIES, appGauge, type Snapshot } from '../monitoring/sampler.ts';

@@ -1,8 +1,8 @@
 /** Finds whom the creation of an app, a grant or a deletion would affect. */
 
-import { type AclRule, patternOf } from '../../../model/access.ts';
+import { type AclRule, patternOf } from '../../../model/access/access.ts';
 import { vhostPrefix } from '../../../model/amqp/mapping.ts';
-import { appNameOf, mqttTopicOf } from '../../../model/app.ts';
+import { appNameOf, mqttTopicOf } from '../../../model/budgets/app.ts';
 import { parseFilter } from '../../../model/mqtt/topics.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';

@@ -3,10 +3,12 @@
  * first and removed last, and repeating an interrupted request finishes it. The caller checks the rights.
  */
 import { randomBytes } from 'node:crypto';
+import { quoteShort } from '../../../base/text.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { type Account, AUTH_NAMESPACE, documentKeys } from '../../../core/access/policy.ts';
 import { isUserName } from '../../../core/access/rules.ts';
-import type { AclRule } from '../../../model/access.ts';
+import type { AclRule } from '../../../model/access/access.ts';
+import { SSO_GROUP } from '../../../model/access/principal.ts';
 import { AMQP_DOCUMENTS } from '../../../model/amqp/management.ts';
 import { isTopicOf } from '../../../model/amqp/mapping.ts';
 import {
@@ -20,13 +22,11 @@ import {
   appKey,
   isAppName,
   mqttTopicOf,
-} from '../../../model/app.ts';
-import { type AppUsage, fullKey, reachesLimit } from '../../../model/app-storage.ts';
+} from '../../../model/budgets/app.ts';
+import { type AppUsage, fullKey, reachesLimit } from '../../../model/budgets/app-storage.ts';
+import { QUOTAS_MAX, type Quota, USER_MARK } from '../../../model/budgets/quota.ts';
 import { BATCH_BYTES_MAX } from '../../../model/limits.ts';
-import { SSO_GROUP } from '../../../model/principal.ts';
-import { QUOTAS_MAX, type Quota, USER_MARK } from '../../../model/quota.ts';
-import { quoteShort } from '../../../model/text.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { vhostTopicOf } from '../../../settings/amqp.ts';
 import { mqttOptionsOf } from '../../../settings/mqtt.ts';
 import { splitList } from '../../../settings/parsers.ts';

@@ -1,6 +1,7 @@
 /** The settings with which an app's clients connect to this node. */
-import type { AppDetails } from '../../../model/app.ts';
-import { formatHostPort, parseHostPort } from '../../../model/host-port.ts';
+
+import { formatHostPort, parseHostPort } from '../../../base/host-port.ts';
+import type { AppDetails } from '../../../model/budgets/app.ts';
 import { type ListenerStatus, openListeners } from '../../../model/listeners.ts';
 import { tlsOf } from '../../../settings/auth.ts';
 import { splitList } from '../../../settings/parsers.ts';

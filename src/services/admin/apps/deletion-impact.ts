@@ -1,8 +1,8 @@
 /** Tells which messages go when an app is deleted with its data. */
 import type { Client } from '../../../client/client.ts';
-import { appNameOf } from '../../../model/app.ts';
-import { type Dependent, droppedFor, foldDependents, sumOfImpacts } from '../../../model/dependents.ts';
-import type { Impact } from '../../../model/impact.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
+import { type Dependent, droppedFor, foldDependents, sumOfImpacts } from '../../../model/operations/dependents.ts';
+import type { Impact } from '../../../model/operations/impact.ts';
 import { PREVIEWED_TOPICS_MAX } from '../../../requests/calls/dependents.ts';
 import { chunks } from '../../rabbitmq/management.ts';
 import { type Broker, mapConcurrently } from '../broker.ts';

@@ -2,10 +2,10 @@
 
 import type { Client } from '../../../client/client.ts';
 import { CallboardError } from '../../../client/errors.ts';
-import type { AclRule } from '../../../model/access.ts';
+import type { AclRule } from '../../../model/access/access.ts';
 import type { VhostRecord } from '../../../model/amqp/management.ts';
-import { appNameOf } from '../../../model/app.ts';
-import { protectedQueue, protectedTopic } from '../../../model/protection.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
+import { protectedQueue, protectedTopic } from '../../../model/operations/protection.ts';
 import { chunks, Management } from '../../rabbitmq/management.ts';
 import { checkVhostUnprotected } from '../../rabbitmq/vhosts.ts';
 import type { Api } from '../api.ts';

@@ -1,10 +1,11 @@
 /** The ACL rules that an app consists of. */
+
+import { quoteShort } from '../../../base/text.ts';
 import { documentKeys } from '../../../core/access/policy.ts';
-import { type AclRule, patternOf } from '../../../model/access.ts';
+import { type AclRule, patternOf } from '../../../model/access/access.ts';
 import { vhostPrefix } from '../../../model/amqp/mapping.ts';
-import { type App, GRANTS, type Grant, topicPrefixesOf } from '../../../model/app.ts';
-import { quoteShort } from '../../../model/text.ts';
-import { checkName } from '../../../model/topic.ts';
+import { type App, GRANTS, type Grant, topicPrefixesOf } from '../../../model/budgets/app.ts';
+import { checkName } from '../../../model/topics/topic.ts';
 import { invalid } from '../errors.ts';
 
 const ACTION_OF = { produce: 'write', consume: 'read' } as const;

@@ -1,13 +1,13 @@
 /** Reads the apps' documents, and marks the apps that have reached their limit on stored bytes. */
 import { CallboardError } from '../../../client/errors.ts';
-import { APP_DOCUMENTS, type AppRecord, appKey } from '../../../model/app.ts';
+import { APP_DOCUMENTS, type AppRecord, appKey } from '../../../model/budgets/app.ts';
 import {
   type AppUsage,
   fullKey,
   reachesLimit,
   reachesTwiceLimit,
   type StoredBytes,
-} from '../../../model/app-storage.ts';
+} from '../../../model/budgets/app-storage.ts';
 import type { DocumentWrite, MetadataDocument } from '../../../model/metadata/documents.ts';
 import type { Broker } from '../broker.ts';
 

@@ -4,15 +4,15 @@ import { promisify } from 'node:util';
 import { SCRAM_HASHES, scramKeys } from '../../../client/network/scram-keys.ts';
 import { type Account, AUTH_NAMESPACE, documentKeys } from '../../../core/access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../../../core/access/rules.ts';
-import { ACTIONS, type AclRule, CLUSTER, RESOURCE_TYPES, SCRAM_MECHANISMS } from '../../../model/access.ts';
+import { ACTIONS, type AclRule, CLUSTER, RESOURCE_TYPES, SCRAM_MECHANISMS } from '../../../model/access/access.ts';
 import {
   formatScramHash,
   NO_PASSWORD,
   PASSWORD_HASH_RULE,
   parseForeignHash,
   parseScramHash,
-} from '../../../model/password-hash.ts';
-import { QUOTAS_MAX, type Quota, USER_MARK } from '../../../model/quota.ts';
+} from '../../../model/access/password-hash.ts';
+import { QUOTAS_MAX, type Quota, USER_MARK } from '../../../model/budgets/quota.ts';
 import { BYTE_UNITS, showBytes } from '../../../model/units.ts';
 import { chunks } from '../../rabbitmq/management.ts';
 import { isAppRule } from '../apps/rules.ts';

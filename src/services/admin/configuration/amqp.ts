@@ -10,7 +10,7 @@ import {
   type ReportRows,
   VHOST_RULE,
 } from '../../../model/amqp/management.ts';
-import { protectedAmqpQueue } from '../../../model/protection.ts';
+import { protectedAmqpQueue } from '../../../model/operations/protection.ts';
 import { checkChange, PREDECLARED_EXCHANGES } from '../../rabbitmq/check.ts';
 import { unlessRefused } from '../../rabbitmq/errors.ts';
 import { Management } from '../../rabbitmq/management.ts';

@@ -1,4 +1,7 @@
 /** The `apps` section. It has the apps' rules and quotas, whereas their passwords are in `users`. */
+
+import { someOf } from '../../../base/text.ts';
+import { NO_PASSWORD } from '../../../model/access/password-hash.ts';
 import {
   APP_DEFAULTS,
   APP_LIMITS,
@@ -9,9 +12,7 @@ import {
   type Grant,
   mqttTopicOf,
   showLimit,
-} from '../../../model/app.ts';
-import { NO_PASSWORD } from '../../../model/password-hash.ts';
-import { someOf } from '../../../model/text.ts';
+} from '../../../model/budgets/app.ts';
 import { BYTE_UNITS } from '../../../model/units.ts';
 import { APPS_MAX, Apps } from '../apps/apps.ts';
 import { grantRule } from '../apps/rules.ts';

@@ -1,7 +1,7 @@
 /** Exports the cluster's configuration as one document, and makes the cluster match one. */
 
 import { SCHEMAS_NAMESPACE } from '../../../model/metadata/schemas.ts';
-import type { SectionName } from '../../../model/state-kinds.ts';
+import type { SectionName } from '../../../model/metadata/state-kinds.ts';
 import { Registry } from '../../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import { ApiError, toApiError } from '../errors.ts';

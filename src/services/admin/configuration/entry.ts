@@ -1,7 +1,8 @@
 /** Reads the values of a configuration document. Every problem has the path of its value, from which the CLI finds the line. */
+
+import { didYouMean } from '../../../base/nearest.ts';
+import { quoteShort } from '../../../base/text.ts';
 import { CallboardError } from '../../../client/errors.ts';
-import { didYouMean } from '../../../model/nearest.ts';
-import { quoteShort } from '../../../model/text.ts';
 import { parseQuantity, type Units, unitsHelp } from '../../../model/units.ts';
 import { RegistryError } from '../../../schemas/registry.ts';
 import { ManagementError } from '../../rabbitmq/errors.ts';

@@ -1,18 +1,18 @@
 /** The topics that appear without being declared, so a file that lacks them does not mean to delete them. */
 
-import { appNameOf } from '../../../model/app.ts';
-import { resultsTopicOf } from '../../../model/job.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
 import { isReadOnly } from '../../../model/mirror/link.ts';
 import { RETAINED_TOPIC_MARK } from '../../../model/mqtt/mapping.ts';
+import { resultsTopicOf } from '../../../model/queues/job.ts';
 import {
   deadLetterTopicOf,
   ROCKETMQ_DEAD_LETTER_PREFIX,
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
-} from '../../../model/named-queue.ts';
-import { isOrdered } from '../../../model/ordered-topics.ts';
-import { DEAD_LETTER } from '../../../model/properties.ts';
-import type { Topic, TopicSettings } from '../../../model/topic.ts';
+} from '../../../model/queues/named-queue.ts';
+import { isOrdered } from '../../../model/topics/ordered-topics.ts';
+import type { Topic, TopicSettings } from '../../../model/topics/topic.ts';
+import { DEAD_LETTER } from '../../../records/properties.ts';
 import type { Plan } from './plan.ts';
 
 /** Only the name tells what these are for: a plugin's own topics, and the records that a reversal has set aside. */

@@ -1,10 +1,10 @@
 /** Says which stored messages a change of settings destroys. */
 
 import type { Arguments } from '../../../model/amqp/management.ts';
-import { impactUnknown } from '../../../model/dependents.ts';
-import type { Impact } from '../../../model/impact.ts';
-import { beyondCount } from '../../../model/queue-losses.ts';
-import { beyondBytes, type Limit, lowered, olderThan } from '../../../model/topic-losses.ts';
+import { impactUnknown } from '../../../model/operations/dependents.ts';
+import type { Impact } from '../../../model/operations/impact.ts';
+import { beyondCount } from '../../../model/queues/queue-losses.ts';
+import { beyondBytes, type Limit, lowered, olderThan } from '../../../model/topics/topic-losses.ts';
 import { showTime } from '../../../model/units.ts';
 import type { PreviewRequest } from '../../../requests/calls/dependents.ts';
 import { nullIfRefused } from '../broker.ts';

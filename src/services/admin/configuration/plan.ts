@@ -1,9 +1,9 @@
 /** What the sections of a configuration share: the cluster, and the plan that they add their steps and problems to. */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Impact } from '../../../model/impact.ts';
-import type { QueueSettings } from '../../../model/queue.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Impact } from '../../../model/operations/impact.ts';
+import type { QueueSettings } from '../../../model/queues/queue.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import type { Registry } from '../../../schemas/registry.ts';
 import type { Api } from '../api.ts';
 import type { Session } from '../session.ts';

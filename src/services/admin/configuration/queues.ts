@@ -2,15 +2,15 @@
 
 import type { QueueDescription } from '../../../client/index.ts';
 import { defaultsOf } from '../../../client/queue/settings-change.ts';
-import { showBackoff } from '../../../model/backoff.ts';
-import { keepSettingIn } from '../../../model/kept-jobs.ts';
-import { deadLetterTopicOf, needsIndex, retryTopicOf, WHOLE_BACKLOG } from '../../../model/named-queue.ts';
-import { protectedQueue } from '../../../model/protection.ts';
-import type { QueueSettings } from '../../../model/queue.ts';
-import { queueLosses } from '../../../model/queue-losses.ts';
-import { readQueueSetting } from '../../../model/queue-setting-text.ts';
-import { mergeQueueSettings } from '../../../model/queue-settings.ts';
-import { checkName } from '../../../model/topic.ts';
+import { protectedQueue } from '../../../model/operations/protection.ts';
+import { showBackoff } from '../../../model/queues/backoff.ts';
+import { keepSettingIn } from '../../../model/queues/kept-jobs.ts';
+import { deadLetterTopicOf, needsIndex, retryTopicOf, WHOLE_BACKLOG } from '../../../model/queues/named-queue.ts';
+import type { QueueSettings } from '../../../model/queues/queue.ts';
+import { queueLosses } from '../../../model/queues/queue-losses.ts';
+import { readQueueSetting } from '../../../model/queues/queue-setting-text.ts';
+import { mergeQueueSettings } from '../../../model/queues/queue-settings.ts';
+import { checkName } from '../../../model/topics/topic.ts';
 import type { Entry } from './entry.ts';
 import { lossOf } from './losses.ts';
 import { type Cluster, compact, differences, type Section, sortedBy } from './plan.ts';

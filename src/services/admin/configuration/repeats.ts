@@ -5,7 +5,6 @@ import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { crc32c } from '../../../client/checksum.ts';
 import { buffersOf, contentOf } from '../../../client/queue/content.ts';
 import type { RepeatOptions } from '../../../client/queue/repeats.ts';
-import { BatchBuilder } from '../../../model/batch-builder.ts';
 import type { MessageContent } from '../../../model/message.ts';
 import {
   CATCH_UP_MS_DEFAULT,
@@ -14,9 +13,10 @@ import {
   REPEAT_NAME_CHARS_MAX,
   type RepeatTiming,
   repeatBytesMax,
-} from '../../../model/repeat.ts';
-import { isCompacted, type Topic } from '../../../model/topic.ts';
+} from '../../../model/queues/repeat.ts';
+import { isCompacted, type Topic } from '../../../model/topics/topic.ts';
 import { TIME_UNITS } from '../../../model/units.ts';
+import { BatchBuilder } from '../../../records/batch-builder.ts';
 import type { RepeatReport } from '../../../requests/calls/scheduling.ts';
 import { compileCron } from '../../cron.ts';
 import { contentJson, outgoingMessage } from '../messages/json.ts';

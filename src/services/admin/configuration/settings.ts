@@ -1,8 +1,8 @@
 /** The `settings` section: the live settings that were changed for the cluster. */
 
-import { type SettingChange, topicDefaultOf } from '../../../model/live-settings.ts';
-import type { Topic } from '../../../model/topic.ts';
-import { topicLosses } from '../../../model/topic-losses.ts';
+import { type SettingChange, topicDefaultOf } from '../../../model/metadata/live-settings.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
+import { topicLosses } from '../../../model/topics/topic-losses.ts';
 import { type Rule, rules, type SettingKey } from '../../../settings/settings.ts';
 import type { Entry } from './entry.ts';
 import { impactOf, lossOf } from './losses.ts';

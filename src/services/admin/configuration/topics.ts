@@ -1,19 +1,25 @@
 /** The `topics` section: partitions, settings, modes and schema bindings. */
 
 import { AUTH_NAMESPACE, documentKeys } from '../../../core/access/policy.ts';
-import { TOPIC_MODES, type TopicMode } from '../../../model/access.ts';
+import { TOPIC_MODES, type TopicMode } from '../../../model/access/access.ts';
 import { mapSameExchange, mapsExchange } from '../../../model/amqp/mapping.ts';
-import { appNameOf } from '../../../model/app.ts';
-import { JOB_TOPIC_SETTINGS } from '../../../model/job-topic.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../../model/limits.ts';
-import { topicDefaultOf } from '../../../model/live-settings.ts';
+import { topicDefaultOf } from '../../../model/metadata/live-settings.ts';
 import type { SchemaBinding } from '../../../model/metadata/schemas.ts';
 import { prefixesOverlap } from '../../../model/mqtt/mapping.ts';
-import { protectedTopic } from '../../../model/protection.ts';
-import { isInternal, type OwnSettings, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../../model/topic.ts';
-import { namesOf, picked } from '../../../model/topic-defaults.ts';
-import { topicLosses } from '../../../model/topic-losses.ts';
-import { readTopicSetting } from '../../../model/topic-setting-text.ts';
+import { protectedTopic } from '../../../model/operations/protection.ts';
+import { JOB_TOPIC_SETTINGS } from '../../../model/queues/job-topic.ts';
+import {
+  isInternal,
+  type OwnSettings,
+  TOPIC_DEFAULTS,
+  type Topic,
+  type TopicSettings,
+} from '../../../model/topics/topic.ts';
+import { namesOf, picked } from '../../../model/topics/topic-defaults.ts';
+import { topicLosses } from '../../../model/topics/topic-losses.ts';
+import { readTopicSetting } from '../../../model/topics/topic-setting-text.ts';
 import { showQuantity } from '../../../model/units.ts';
 import { bind } from '../../../schemas/changes.ts';
 import { documentWrite } from '../../../schemas/registry.ts';

@@ -1,8 +1,8 @@
 /** The JSON form of messages. What the API returns can be sent again unchanged. */
 import { isUtf8 } from 'node:buffer';
 import { type Static, Type } from '@sinclair/typebox';
+import { stringifyExact } from '../../../base/json.ts';
 import type { Message, OutgoingMessage } from '../../../client/message.ts';
-import { stringifyExact } from '../../../model/json.ts';
 import { exactly, natural, oneOf } from '../api.ts';
 import { invalid } from '../errors.ts';
 import { FIXED_PAGE } from '../lists.ts';

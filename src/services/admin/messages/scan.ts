@@ -2,11 +2,11 @@
 import { CallboardError } from '../../../client/errors.ts';
 import { PartitionStream } from '../../../client/fetch/partition-stream.ts';
 import type { Message } from '../../../client/message.ts';
-import type { Filter } from '../../../model/filter/filter.ts';
+import type { Filter } from '../../../filter/filter.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
-import type { Topic } from '../../../model/topic.ts';
-import { schemaIdOf } from '../../../model/values/layout.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
+import { schemaIdOf } from '../../../records/values/layout.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import type { Layouts } from '../../../schemas/layouts.ts';
 import type { Session } from '../session.ts';

@@ -1,7 +1,8 @@
 /** The state and the size of apps, for scrapes and the portal. */
-import type { AppRecord } from '../../../model/app.ts';
-import { reachesLimit } from '../../../model/app-storage.ts';
-import type { Sample } from '../../../model/metrics.ts';
+
+import type { Sample } from '../../../model/activity/metrics.ts';
+import type { AppRecord } from '../../../model/budgets/app.ts';
+import { reachesLimit } from '../../../model/budgets/app-storage.ts';
 import { measure, readApps } from '../apps/storage.ts';
 import type { Broker } from '../broker.ts';
 

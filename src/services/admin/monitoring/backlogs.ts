@@ -1,15 +1,16 @@
 /** The backlog, retries and dead letters of the groups and queues through which a user has consumed, or that an app owns. */
+
+import { groupBy } from '../../../base/collections.ts';
 import { CallboardError } from '../../../client/errors.ts';
+import type { MetricName } from '../../../model/activity/metrics.ts';
 import { vhostPrefix } from '../../../model/amqp/mapping.ts';
-import { APP_DOCUMENTS, appKey } from '../../../model/app.ts';
-import { groupBy } from '../../../model/collections.ts';
-import type { MetricName } from '../../../model/metrics.ts';
+import { APP_DOCUMENTS, appKey } from '../../../model/budgets/app.ts';
 import {
   deadLetterTopicOf,
   ROCKETMQ_DEAD_LETTER_PREFIX,
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
-} from '../../../model/named-queue.ts';
+} from '../../../model/queues/named-queue.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
 import { sum, totalLag, totalsBy } from './collect.ts';
 import type { Snapshot } from './sampler.ts';

@@ -1,7 +1,7 @@
 /** Reads the current state of nodes, consumer groups and replicas. Null stands for a part that did not respond. */
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
-import { BACKUP_DOCUMENTS, RESTORED, SUCCEEDED } from '../../../model/backup.ts';
-import { type MetricName, queueSamples, type Sample } from '../../../model/metrics.ts';
+import { type MetricName, queueSamples, type Sample } from '../../../model/activity/metrics.ts';
+import { BACKUP_DOCUMENTS, RESTORED, SUCCEEDED } from '../../../model/operations/backup.ts';
 import type { ClusterStatus } from '../../../requests/calls/cluster.ts';
 import type { TopicLag } from '../../../requests/group-lag.ts';
 import type { GroupReading } from '../../../requests/monitoring.ts';

@@ -1,6 +1,6 @@
 /** Finds the dead-letter topics, and counts the letters in them that nobody has redriven or discarded. */
-import { deadLetterTopicOf, type QueueDefinition } from '../../../model/named-queue.ts';
-import type { QueueRef } from '../../../model/queue.ts';
+import { deadLetterTopicOf, type QueueDefinition } from '../../../model/queues/named-queue.ts';
+import type { QueueRef } from '../../../model/queues/queue.ts';
 import type { Broker } from '../broker.ts';
 import { gapsIn } from './record-counts.ts';
 

@@ -1,5 +1,11 @@
 /** Renders a node's labelled metrics as Prometheus text. */
-import { LATENCY_BOUNDS_MS, METRICS, type MetricName, type Sample, SampleSet } from '../../../model/metrics.ts';
+import {
+  LATENCY_BOUNDS_MS,
+  METRICS,
+  type MetricName,
+  type Sample,
+  SampleSet,
+} from '../../../model/activity/metrics.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
 import { type Family, PrometheusText } from '../prometheus-text.ts';
 import { readUnlimitedApps } from './apps.ts';

@@ -1,9 +1,9 @@
 /** Counts the records of small partitions by reading them, since offsets include markers, aborted and compacted records. */
 import { CallboardError } from '../../../client/errors.ts';
-import { batchesIn, readBaseOffset, readNextOffset, readRecordCount } from '../../../model/batch.ts';
-import { committedIn } from '../../../model/committed-batches.ts';
 import type { Offset, TopicId } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
+import { batchesIn, readBaseOffset, readNextOffset, readRecordCount } from '../../../records/batch.ts';
+import { committedIn } from '../../../records/committed-batches.ts';
 import type { PartitionReport } from '../../../requests/calls/topics.ts';
 import type { TopicIdPartition } from '../../../requests/topic-id-partition.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';

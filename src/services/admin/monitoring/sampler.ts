@@ -1,6 +1,6 @@
 /** Takes snapshots of the whole cluster for alerts and the portal. All readers share them, so their number adds no load. */
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
-import { LATENCY_BOUNDS_MS, METRICS, type MetricName, type Sample } from '../../../model/metrics.ts';
+import { LATENCY_BOUNDS_MS, METRICS, type MetricName, type Sample } from '../../../model/activity/metrics.ts';
 import type { ClusterStatus } from '../../../requests/calls/cluster.ts';
 import type { GroupReading } from '../../../requests/monitoring.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';

@@ -1,8 +1,8 @@
 /** Gathers who uses which topic, from the saved record and from every shard. */
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { savedUses } from '../../../model/activity/saved-uses.ts';
 import { SINCE, USE_DOCUMENTS, type Use, type UseRates } from '../../../model/activity/use.ts';
-import { groupBy } from '../../../model/collections.ts';
 import type { ConnectionCount } from '../../../requests/monitoring.ts';
 import type { Broker } from '../broker.ts';
 import { gatherReports, type MissingNode } from './reports.ts';

@@ -2,8 +2,8 @@
 
 import { CallboardError } from '../../../client/errors.ts';
 import { isUserName } from '../../../core/access/rules.ts';
-import { type Claims, isGoogle, vouchesForEmail } from '../../../model/email-claim.ts';
-import { SSO_GROUP, SSO_USER } from '../../../model/principal.ts';
+import { type Claims, isGoogle, vouchesForEmail } from '../../../model/access/email-claim.ts';
+import { SSO_GROUP, SSO_USER } from '../../../model/access/principal.ts';
 import type { OidcSettings } from '../../../settings/oidc.ts';
 
 export type { Claims };

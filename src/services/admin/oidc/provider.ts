@@ -8,7 +8,7 @@ import * as oidc from 'openid-client';
 import { brokerDateNow, brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { fetchLimited } from '../../../client/http/http-client.ts';
-import { isGoogle } from '../../../model/email-claim.ts';
+import { isGoogle } from '../../../model/access/email-claim.ts';
 import { MIB } from '../../../model/limits.ts';
 import { type OidcSettings, portalUrlsOf } from '../../../settings/oidc.ts';
 import { splitList } from '../../../settings/parsers.ts';

@@ -3,7 +3,7 @@
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { digestsOf } from '../../../core/access/bans.ts';
-import { ANONYMOUS, CLUSTER, type Origin, type Principal } from '../../../model/access.ts';
+import { ANONYMOUS, CLUSTER, type Origin, type Principal } from '../../../model/access/access.ts';
 import { KIB } from '../../../model/limits.ts';
 import { acceptsSecrets } from '../../../settings/auth.ts';
 import type { AdminHost, Broker } from '../broker.ts';

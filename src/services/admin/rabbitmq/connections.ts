@@ -1,5 +1,5 @@
 /** The routes of connections, channels and consumers. */
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import type { ChannelDetails } from '../../../model/amqp/reports.ts';
 import { missing } from '../../rabbitmq/errors.ts';
 import type { Management } from '../../rabbitmq/management.ts';

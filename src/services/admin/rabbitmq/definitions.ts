@@ -1,5 +1,5 @@
 /** Exports and imports definitions. */
-import { groupBy } from '../../../model/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { MIB } from '../../../model/limits.ts';
 import { badRequest } from '../../rabbitmq/errors.ts';
 import { applyDefinitions } from '../../rabbitmq/import.ts';

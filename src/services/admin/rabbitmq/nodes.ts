@@ -1,6 +1,6 @@
 /** The routes that describe nodes and their resources. */
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
-import type { Sample } from '../../../model/metrics.ts';
+import type { Sample } from '../../../model/activity/metrics.ts';
 import type { NodeResources } from '../../../requests/monitoring.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { missing } from '../../rabbitmq/errors.ts';

@@ -1,8 +1,9 @@
 /** The routes that describe the cluster, and those of features that it lacks. */
-import { CLUSTER } from '../../../model/access.ts';
+
+import { RateSampler } from '../../../base/rate-sampler.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import type { ReportRows } from '../../../model/amqp/management.ts';
 import { openListeners } from '../../../model/listeners.ts';
-import { RateSampler } from '../../../model/rate-sampler.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { badRequest } from '../../rabbitmq/errors.ts';
 import { CLUSTER_NAME_KEY } from '../../rabbitmq/import.ts';

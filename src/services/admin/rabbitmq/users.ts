@@ -1,5 +1,5 @@
 /** The routes of users and permissions. */
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { badRequest, missing } from '../../rabbitmq/errors.ts';
 import { checkPatterns, hashFields, permissionOf, userOf } from '../../rabbitmq/fields.ts';
 import { narrowings, type Permission } from '../../rabbitmq/rules.ts';

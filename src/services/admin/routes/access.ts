@@ -2,7 +2,7 @@
 
 import { Type } from '@sinclair/typebox';
 import { deleteUser, liftBan, removeRules } from '../../../client/operations/access.ts';
-import { ACTIONS, RESOURCE_TYPES, TOPIC_MODES } from '../../../model/access.ts';
+import { ACTIONS, RESOURCE_TYPES, TOPIC_MODES } from '../../../model/access/access.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';

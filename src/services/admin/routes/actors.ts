@@ -2,13 +2,13 @@
 import { isUtf8 } from 'node:buffer';
 import { Type } from '@sinclair/typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { isJson } from '../../../base/json.ts';
 import { CallboardError } from '../../../client/errors.ts';
 import { deleteActor, migrateActor, migrateAllActors, setActor } from '../../../client/operations/actors.ts';
-import { REPLY_REPEATED, REQUEST_ID_CHARS_MAX } from '../../../model/actor-requests.ts';
-import { isJson } from '../../../model/json.ts';
-import { actorTopicsOf } from '../../../model/keyed-actors.ts';
+import { REPLY_REPEATED, REQUEST_ID_CHARS_MAX } from '../../../model/components/actor-requests.ts';
+import { actorTopicsOf } from '../../../model/components/keyed-actors.ts';
 import { KIB, MIB } from '../../../model/limits.ts';
-import { PROPERTY } from '../../../model/properties.ts';
+import { PROPERTY } from '../../../records/properties.ts';
 import { type Api, type Bytes, exactly, flag } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';

@@ -1,6 +1,6 @@
 /** Lists the queues, exchanges and bindings of AMQP virtual hosts that the caller may describe. */
 import { type Static, type TObject, Type } from '@sinclair/typebox';
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { VHOST_TOPIC_MARK, vhostOf } from '../../../model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../model/amqp/reports.ts';
 import { Management } from '../../rabbitmq/management.ts';

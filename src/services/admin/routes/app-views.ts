@@ -1,6 +1,6 @@
 /** What the page of an app shows beyond its description: its recent figures, and the grants on its topics. */
-import { CLUSTER } from '../../../model/access.ts';
-import { appNameOf, GRANTS, type Grant } from '../../../model/app.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
+import { appNameOf, GRANTS, type Grant } from '../../../model/budgets/app.ts';
 import type { Api } from '../api.ts';
 import { Apps } from '../apps/apps.ts';
 import { readApps } from '../apps/storage.ts';

@@ -2,12 +2,19 @@
 
 import { Type } from '@sinclair/typebox';
 import type { FastifyRequest } from 'fastify';
+import { someOf } from '../../../base/text.ts';
 import { noting, validating } from '../../../client/operations/operation.ts';
-import { CLUSTER } from '../../../model/access.ts';
-import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopicOf } from '../../../model/app.ts';
-import type { AppUsage } from '../../../model/app-storage.ts';
-import { NO_IMPACT } from '../../../model/impact.ts';
-import { someOf } from '../../../model/text.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
+import {
+  type App,
+  type AppDetails,
+  type AppSecrets,
+  appNameOf,
+  GRANTS,
+  mqttTopicOf,
+} from '../../../model/budgets/app.ts';
+import type { AppUsage } from '../../../model/budgets/app-storage.ts';
+import { NO_IMPACT } from '../../../model/operations/impact.ts';
 import type { AccessReply, AccessRequest } from '../../../requests/calls/access.ts';
 import { vhostTopicOf } from '../../../settings/amqp.ts';
 import { type Api, flag, natural, oneOf } from '../api.ts';

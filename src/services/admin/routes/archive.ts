@@ -3,11 +3,11 @@
 import { setTimeout } from 'node:timers/promises';
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import { HTTP_CLIENT_ID } from '../../../model/activity/use.ts';
-import { handlesMessages, impactUnknown } from '../../../model/dependents.ts';
-import { type Impact, NO_IMPACT } from '../../../model/impact.ts';
+import { USER_MARK } from '../../../model/budgets/quota.ts';
 import { contentBytes } from '../../../model/message.ts';
-import { USER_MARK } from '../../../model/quota.ts';
-import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../../model/remote.ts';
+import { handlesMessages, impactUnknown } from '../../../model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../../../model/operations/impact.ts';
+import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../../model/topics/remote.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import { DRY_RUN } from '../dry-run.ts';

@@ -1,6 +1,6 @@
 /** Lists and disconnects the clients of all nodes and protocols. Without a right on the cluster, only the caller's own. */
 import { Type } from '@sinclair/typebox';
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { type ClientReport, SLOW_CLIENT_BYTES } from '../../../requests/monitoring.ts';
 import { type Api, flag, oneOf } from '../api.ts';
 import { nullIfRefused, type ShardRef } from '../broker.ts';

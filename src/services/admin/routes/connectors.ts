@@ -2,7 +2,7 @@
 import { Type } from '@sinclair/typebox';
 import { CallboardError } from '../../../client/errors.ts';
 import { replayConnector } from '../../../client/operations/connectors.ts';
-import { type ConnectorStatus, SAMPLES_MAX } from '../../../model/connectors.ts';
+import { type ConnectorStatus, SAMPLES_MAX } from '../../../model/components/connectors.ts';
 import { type Api, flag, natural } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';

@@ -3,8 +3,8 @@
 import { Type } from '@sinclair/typebox';
 import { deleteDeadLetters, redriveDeadLetters } from '../../../client/operations/queue-messages.ts';
 import type { DeadLetter } from '../../../client/queue/dead-letters.ts';
-import { CAUSE_CHARS_MAX } from '../../../model/dead-letter-cause.ts';
-import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
+import { CAUSE_CHARS_MAX } from '../../../model/queues/dead-letter-cause.ts';
+import { JOB_ID_CHARS_MAX } from '../../../model/queues/job.ts';
 import type { Api } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';

@@ -1,6 +1,6 @@
 /** Logins to the HTTP API and the portal. */
 import { Type } from '@sinclair/typebox';
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { type Api, flag } from '../api.ts';
 import { ApiError } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';

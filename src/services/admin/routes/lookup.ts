@@ -3,7 +3,7 @@
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import { foundMessages, queryOf } from '../../../client/fetch/find.ts';
 import type { Message } from '../../../client/message.ts';
-import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../../model/filter/query.ts';
+import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../../filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
 import { contentBytes } from '../../../model/message.ts';

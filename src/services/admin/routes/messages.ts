@@ -1,8 +1,8 @@
 /** Produces, consumes and searches messages over HTTP. */
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import type { TimedPosition } from '../../../client/position.ts';
-import { compileFilter } from '../../../model/filter/filter.ts';
-import type { Topic } from '../../../model/topic.ts';
+import { compileFilter } from '../../../filter/filter.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import { type Api, flag, natural, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
 import { invalid, toApiError } from '../errors.ts';

@@ -3,8 +3,8 @@
 import { Type } from '@sinclair/typebox';
 import { cleanQueue, endMessage } from '../../../client/operations/queue-messages.ts';
 import type { QueueEntry } from '../../../client/queue/entries.ts';
-import { JOB_ID_CHARS_MAX } from '../../../model/job.ts';
-import { MESSAGE_STATES, REMOVABLE_STATES } from '../../../model/queue.ts';
+import { JOB_ID_CHARS_MAX } from '../../../model/queues/job.ts';
+import { MESSAGE_STATES, REMOVABLE_STATES } from '../../../model/queues/queue.ts';
 import { type Api, oneOf } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';

@@ -1,9 +1,9 @@
 /** Who is being refused, on which topic, and why. */
 import { Type } from '@sinclair/typebox';
-import { CLUSTER } from '../../../model/access.ts';
+import { groupBy } from '../../../base/collections.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import type { Refusal, ShardRefusal } from '../../../model/activity/refusals.ts';
-import { appNameOf } from '../../../model/app.ts';
-import { groupBy } from '../../../model/collections.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
 import type { Api } from '../api.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import { readFullApps } from '../monitoring/apps.ts';

@@ -3,7 +3,7 @@
 import { Type } from '@sinclair/typebox';
 import { removeRepeat } from '../../../client/operations/schedules.ts';
 import type { RepeatingMessage, RepeatOptions } from '../../../client/queue/repeats.ts';
-import { REPEAT_EVERY_MS_MIN, REPEAT_MS_MAX, REPEAT_NAME_CHARS_MAX } from '../../../model/repeat.ts';
+import { REPEAT_EVERY_MS_MIN, REPEAT_MS_MAX, REPEAT_NAME_CHARS_MAX } from '../../../model/queues/repeat.ts';
 import type { Api } from '../api.ts';
 import { DRY_RUN, reporting } from '../dry-run.ts';
 import { invalid } from '../errors.ts';

@@ -1,8 +1,8 @@
 /** Binds subjects to topics, decodes messages, and mounts the schema registry at /registry. */
 import { Type } from '@sinclair/typebox';
-import { CLUSTER } from '../../../model/access.ts';
-import { checkName, isInternal } from '../../../model/topic.ts';
-import { FRAME_BYTES, schemaIdOf } from '../../../model/values/layout.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
+import { checkName, isInternal } from '../../../model/topics/topic.ts';
+import { FRAME_BYTES, schemaIdOf } from '../../../records/values/layout.ts';
 import { bind, type Workspace } from '../../../schemas/changes.ts';
 import { SchemaFailure } from '../../../schemas/functions.ts';
 import { documentWrite, type Registry } from '../../../schemas/registry.ts';

@@ -2,7 +2,7 @@
 
 import { Type } from '@sinclair/typebox';
 import { alterSettings } from '../../../client/operations/settings.ts';
-import { NO_IMPACT } from '../../../model/impact.ts';
+import { NO_IMPACT } from '../../../model/operations/impact.ts';
 import { settingDescriptions } from '../../../settings/settings.ts';
 import type { Api } from '../api.ts';
 import { DRY_RUN } from '../dry-run.ts';

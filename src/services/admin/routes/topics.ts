@@ -1,15 +1,15 @@
 /** Lists, creates, changes and deletes topics. */
 
 import { Type } from '@sinclair/typebox';
+import { fieldsOfSort } from '../../../base/sort.ts';
 import { alterTopic } from '../../../client/operations/settings.ts';
 import { deleteTopic } from '../../../client/operations/topics.ts';
-import { mqttTopicOf } from '../../../model/app.ts';
-import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/dependents.ts';
-import { NO_IMPACT } from '../../../model/impact.ts';
+import { mqttTopicOf } from '../../../model/budgets/app.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../../model/mirror/link.ts';
-import { fieldsOfSort } from '../../../model/sort.ts';
-import { checkName, checkTopicSettings, TOPIC_SETTINGS, type TopicSettings } from '../../../model/topic.ts';
+import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../../model/operations/dependents.ts';
+import { NO_IMPACT } from '../../../model/operations/impact.ts';
+import { checkName, checkTopicSettings, TOPIC_SETTINGS, type TopicSettings } from '../../../model/topics/topic.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import { type Api, flag } from '../api.ts';
 import { readApps } from '../apps/storage.ts';

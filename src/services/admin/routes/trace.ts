@@ -1,7 +1,7 @@
 /** Traces messages: where they are stored, and what each of their recipients has done with them. */
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import { queryOf } from '../../../client/fetch/find.ts';
-import { compileQuery } from '../../../model/filter/query.ts';
+import { compileQuery } from '../../../filter/query.ts';
 import { type Api, natural } from '../api.ts';
 import { invalid } from '../errors.ts';
 import { formatCursor } from '../messages/cursor.ts';

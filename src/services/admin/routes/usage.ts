@@ -1,12 +1,12 @@
 /** Who uses what: the topics of a user, and the users of a topic. */
 
-import { CLUSTER } from '../../../model/access.ts';
+import { groupBy } from '../../../base/collections.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
+import { OTHER } from '../../../model/activity/metrics.ts';
 import type { UseRates } from '../../../model/activity/use.ts';
-import { groupBy } from '../../../model/collections.ts';
-import { hasOutcomeName } from '../../../model/kept-jobs.ts';
-import { OTHER } from '../../../model/metrics.ts';
-import type { QueueRef } from '../../../model/queue.ts';
-import { USER_MARK } from '../../../model/quota.ts';
+import { USER_MARK } from '../../../model/budgets/quota.ts';
+import { hasOutcomeName } from '../../../model/queues/kept-jobs.ts';
+import type { QueueRef } from '../../../model/queues/queue.ts';
 import { CLIENT_IDS_LISTED } from '../../../requests/monitoring.ts';
 import { type Api, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';

@@ -1,6 +1,6 @@
 /** Deletes the subjects of an app, so that they no longer take room in the registry. */
-import type { Principal } from '../../../model/access.ts';
-import { appNameOf } from '../../../model/app.ts';
+import type { Principal } from '../../../model/access/access.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
 import type { Change } from '../../../schemas/changes.ts';
 import { documentWrite, type Registry } from '../../../schemas/registry.ts';
 import type { RegistryStore } from './store.ts';

@@ -1,7 +1,7 @@
 /** The REST API of Confluent's Schema Registry, as a fastify plugin. */
 import { Type } from '@sinclair/typebox';
 import type { FastifyPluginAsync, FastifyRequest } from 'fastify';
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { KIB } from '../../../model/limits.ts';
 import {
   COMPATIBILITY_LEVELS,

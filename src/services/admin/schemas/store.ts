@@ -1,7 +1,7 @@
 /** Reads the schema registry from the cluster's documents, and applies changes one at a time across all nodes. */
 import { setTimeout } from 'node:timers/promises';
 import { CallboardError } from '../../../client/errors.ts';
-import type { Principal } from '../../../model/access.ts';
+import type { Principal } from '../../../model/access/access.ts';
 import { REGISTRY_CHARS_MAX } from '../../../model/metadata/documents.ts';
 import { SCHEMAS_NAMESPACE } from '../../../model/metadata/schemas.ts';
 import type { Change, Workspace } from '../../../schemas/changes.ts';

@@ -1,6 +1,6 @@
 /** Any user may read the registry, except that the subjects of an app need a right. */
-import type { Resource } from '../../../model/access.ts';
-import { appNameOf } from '../../../model/app.ts';
+import type { Resource } from '../../../model/access/access.ts';
+import { appNameOf } from '../../../model/budgets/app.ts';
 import { type Registry, RegistryError } from '../../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import type { Broker } from '../broker.ts';

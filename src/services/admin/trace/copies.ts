@@ -4,10 +4,10 @@ import { isUtf8 } from 'node:buffer';
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
 import { foundMessages } from '../../../client/fetch/find.ts';
 import type { Message } from '../../../client/message.ts';
-import { originHeaders } from '../../../model/derived-topics.ts';
-import { FOUND_PER_REQUEST_MAX, type MessageQuery, QUERY_CHARS_MAX } from '../../../model/filter/query.ts';
+import { FOUND_PER_REQUEST_MAX, type MessageQuery, QUERY_CHARS_MAX } from '../../../filter/query.ts';
 import { id, type Offset, type PartitionIndex } from '../../../model/ids.ts';
-import { DEAD_LETTER, headerText, PROPERTY } from '../../../model/properties.ts';
+import { originHeaders } from '../../../model/topics/derived-topics.ts';
+import { DEAD_LETTER, headerText, PROPERTY } from '../../../records/properties.ts';
 import { nullIfRefused } from '../broker.ts';
 import type { Session } from '../session.ts';
 

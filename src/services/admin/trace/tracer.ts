@@ -1,7 +1,7 @@
 /** Traces the messages of one request, from the state that coordinators, groups and logs have anyway. */
 import type { Message } from '../../../client/message.ts';
 import type { ScheduledMessage } from '../../../client/queue/scheduled-admin.ts';
-import { CLUSTER } from '../../../model/access.ts';
+import { CLUSTER } from '../../../model/access/access.ts';
 import { qualifiedName } from '../../../model/amqp/mapping.ts';
 import { id } from '../../../model/ids.ts';
 import {
@@ -9,8 +9,7 @@ import {
   ROCKETMQ_DEAD_LETTER_PREFIX,
   ROCKETMQ_RETRY_PREFIX,
   retryTopicOf,
-} from '../../../model/named-queue.ts';
-import { DEAD_LETTER, headerNumber, headerText } from '../../../model/properties.ts';
+} from '../../../model/queues/named-queue.ts';
 import {
   type CoordinatorTraces,
   oneOfStates,
@@ -20,7 +19,8 @@ import {
   TRACED_VALUE_BYTES_MAX,
   type TracedMessage,
   type Whereabouts,
-} from '../../../model/trace.ts';
+} from '../../../model/queues/trace.ts';
+import { DEAD_LETTER, headerNumber, headerText } from '../../../records/properties.ts';
 import type { ReplyOf } from '../../../requests/request.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';

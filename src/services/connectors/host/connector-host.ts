@@ -3,8 +3,10 @@
 import { deserialize } from 'node:v8';
 import type { ConnectorCall } from '../../../../actors/plugins/contract.ts';
 import type { Message } from '../../../../runtime/actor.ts';
+import { didYouMean } from '../../../base/nearest.ts';
 import { CallboardError } from '../../../client/errors.ts';
-import { DISABLED_PLUGINS } from '../../../model/components.ts';
+import type { Sample } from '../../../model/activity/metrics.ts';
+import { DISABLED_PLUGINS } from '../../../model/components/components.ts';
 import {
   type BlockedPartition,
   type ConnectorStatus,
@@ -12,11 +14,9 @@ import {
   namesOfConnector,
   type SampleResult,
   type SetAsideSelection,
-} from '../../../model/connectors.ts';
+} from '../../../model/components/connectors.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import type { NodeId } from '../../../model/ids.ts';
-import type { Sample } from '../../../model/metrics.ts';
-import { didYouMean } from '../../../model/nearest.ts';
 import { type Ask, faultOf } from '../../../plugins/broker.ts';
 import type { Connectors } from '../../../plugins/host/host.ts';
 import type { HostServices } from '../../../plugins/host/instance.ts';

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodeText } from '../../../model/text-file.ts';
+import { decodeText } from '../../../base/text-file.ts';
 import type { Problem } from '../../../settings/config.ts';
 import { connectorRules } from '../../../settings/connectors.ts';
 import type { Settings } from '../../../settings/settings.ts';

@@ -1,7 +1,7 @@
 /** Carries out `connector set-aside` on the node that was asked: leaves the requests, and collects their results. */
 import { setTimeout } from 'node:timers/promises';
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
-import { type BlockedPartition, namesOfConnector, type SetAsideResult } from '../../../model/connectors.ts';
+import { type BlockedPartition, namesOfConnector, type SetAsideResult } from '../../../model/components/connectors.ts';
 import type { Broker } from '../../../plugins/broker.ts';
 import { DurableState } from '../../../plugins/worker/state.ts';
 import { type SetAsideRequest, setAsideKey } from '../set-aside.ts';

@@ -1,15 +1,15 @@
 /** Combines the nodes' reports into the status of each connector. */
 
-import { groupBy } from '../../../model/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
+import { isRecord } from '../../../base/json.ts';
 import {
   type BlockedPartition,
   CONNECTOR_STATES,
   type ConnectorNodeStatus,
   type ConnectorStatus,
   namesOfConnector,
-} from '../../../model/connectors.ts';
-import { isRecord } from '../../../model/json.ts';
-import { stalledSinceOf, withStalledState } from '../../../model/stalls.ts';
+} from '../../../model/components/connectors.ts';
+import { stalledSinceOf, withStalledState } from '../../../model/components/stalls.ts';
 
 export interface ConnectorReport extends Pick<ConnectorStatus, 'name' | 'from' | 'to' | 'deadLetterTopic'> {
   readonly status: ConnectorNodeStatus;

@@ -1,7 +1,7 @@
 /** What the connections to databases and to brokers share: reading PEM files, and naming a URL's parameters. */
 import { readFile } from 'node:fs/promises';
-import { didYouMean } from '../../../model/nearest.ts';
-import { decodePem } from '../../../model/text-file.ts';
+import { didYouMean } from '../../../base/nearest.ts';
+import { decodePem } from '../../../base/text-file.ts';
 
 /** @throws if the file has no PEM block, because Node takes an empty CA file for none and then trusts the public CAs. */
 export async function readPem(option: string, path: string): Promise<string> {

@@ -1,6 +1,6 @@
 /** A JSONata expression, evaluated directly where that is possible and in the sandbox otherwise. */
 import { isUtf8 } from 'node:buffer';
-import type { Layout } from '../../../model/values/layout.ts';
+import type { Layout } from '../../../records/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../kind.ts';
 import { compileDirect, type Direct, UNUSUAL } from './direct.ts';
 import { findUnknownFunction } from './functions.ts';

@@ -2,7 +2,7 @@
  * Source text for the sandbox's realm, which lets the library evaluate the data of spelling.ts. Paths, variables and
  * constructors pass a spelled number on as it is. Operators, conditions and functions that compute get its double.
  */
-import { compareDecimals } from '../../../model/values/compare-decimals.ts';
+import { compareDecimals } from '../../../records/values/compare-decimals.ts';
 
 export const SPELLED_EVALUATION = `
   const compareDecimals = ${compareDecimals};

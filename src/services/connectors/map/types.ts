@@ -1,5 +1,5 @@
 /** Works out the type of an expression's results from the type of its input, so that copied fields keep their schema types. */
-import type { Layout, LayoutField, LayoutType } from '../../../model/values/layout.ts';
+import type { Layout, LayoutField, LayoutType } from '../../../records/values/layout.ts';
 
 type Node = Readonly<Record<'lhs' | 'rhs' | 'condition' | 'then' | 'else' | 'procedure', unknown>> & {
   readonly type: string;

@@ -1,7 +1,7 @@
 /** The object store interface. Keys are `folder/name`, and no key is ever written with two different contents. */
 import type { Readable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { copyBytes } from '../../../model/copy.ts';
+import { copyBytes } from '../../../base/copy.ts';
 
 export type ByteRange = readonly [position: number, length: number];
 

@@ -2,8 +2,8 @@
 
 import { readFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
+import { decodeText } from '../../../base/text-file.ts';
 import { HttpClient } from '../../../client/http/http-client.ts';
-import { decodeText } from '../../../model/text-file.ts';
 import type { HdfsUrl, RemoteSettings } from '../../../settings/remote.ts';
 import { NameNodes } from './name-nodes.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';

@@ -1,6 +1,6 @@
 /** Finds the topic through which messages reach the queue, exchange or MQTT name that the user has given. */
 import type { Client } from '../../../client/index.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 import type { Options } from '../options.ts';
 import { createTopic } from '../steps.ts';
 import { PARTITIONS } from './messages.ts';

@@ -1,8 +1,8 @@
 /** The messages that a chaos run sends, and how it recognizes their ids in any text. Each has a sequence number from 0. */
 
 import { randomInt } from 'node:crypto';
-import { JOB } from '../../../model/job.ts';
-import { quoteShort } from '../../../model/text.ts';
+import { quoteShort } from '../../../base/text.ts';
+import { JOB } from '../../../model/queues/job.ts';
 import { messageValue, unquoted } from '../history.ts';
 import type { Options } from '../options.ts';
 import { jsonProblemOf, PLACEHOLDER, readSamples, type Sample } from './samples.ts';

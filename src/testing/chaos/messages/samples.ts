@@ -2,9 +2,10 @@
  * Reads a file of sample messages. A template with a bare `{{id}}` is not valid JSON, and JSON.parse would round large numbers,
  * so the text of each value is kept as it was written.
  */
+
+import { decodeText } from '../../../base/text-file.ts';
 import { readLimitedFile } from '../../../cli/read-limited.ts';
 import { MIB } from '../../../model/limits.ts';
-import { decodeText } from '../../../model/text-file.ts';
 
 export interface Sample {
   readonly value: string;

@@ -1,8 +1,8 @@
 /** Finds the messages that the plugins of a chaos run still work on, and those that they have given up on. */
 import type { Client } from '../../../client/index.ts';
-import { groupOfPlugin } from '../../../model/components.ts';
-import { actorTopicsOf, decodeActor, holdsActor } from '../../../model/keyed-actors.ts';
-import { DEAD_LETTER } from '../../../model/properties.ts';
+import { groupOfPlugin } from '../../../model/components/components.ts';
+import { actorTopicsOf, decodeActor, holdsActor } from '../../../model/components/keyed-actors.ts';
+import { DEAD_LETTER } from '../../../records/properties.ts';
 import type { Options } from '../options.ts';
 import type { Run } from '../parts.ts';
 import { readToEnd, textOfRecord } from '../verdict/records.ts';

@@ -1,5 +1,5 @@
 /** Waits for a plugin that is the application to start, to recover from a fault and to finish, and reports one that does not. */
-import { readsTopic } from '../../../model/components.ts';
+import { readsTopic } from '../../../model/components/components.ts';
 import type { Destination } from '../messages/destination.ts';
 import { type Run, STRAGGLER_MS, type Stage } from '../parts.ts';
 import { endWarmUp, LEFTOVER_MS, seconds } from '../program/waits.ts';

@@ -1,5 +1,5 @@
 /** The faults of the program's processes and connections. */
-import type { LinkScenario, ProgramScenario } from '../../../model/chaos.ts';
+import type { LinkScenario, ProgramScenario } from '../../../model/operations/chaos.ts';
 import type { Run } from '../parts.ts';
 import { prepareTraces, spread } from '../verdict/traces.ts';
 import type { LinkCondition } from './links.ts';

@@ -1,5 +1,5 @@
 /** Waits for the program to start, to recover from a fault and to finish, and reports a program that does not. */
-import { LINK_SCENARIOS } from '../../../model/chaos.ts';
+import { LINK_SCENARIOS } from '../../../model/operations/chaos.ts';
 import type { ProcessEnd } from '../history.ts';
 import { type Destination, findDestination } from '../messages/destination.ts';
 import { type Run, STALL_MS_MAX, STRAGGLER_MS, type Stage } from '../parts.ts';

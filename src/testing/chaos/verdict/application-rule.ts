@@ -1,7 +1,7 @@
 /** Runs the user's check of the application's own rule, such as that all balances add up. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
-import type { ChaosOptions, ChaosReport } from '../../../model/chaos.ts';
+import type { ChaosOptions, ChaosReport } from '../../../model/operations/chaos.ts';
 import type { Run } from '../parts.ts';
 import { type Environment, ProcessGroup } from '../program/process-group.ts';
 

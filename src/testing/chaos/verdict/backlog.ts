@@ -1,7 +1,7 @@
 /** Finds the messages that the cluster will still deliver, which a chaos run must not call lost. */
 import type { Client } from '../../../client/index.ts';
-import type { QueueReport } from '../../../model/queue.ts';
-import type { Topic } from '../../../model/topic.ts';
+import type { QueueReport } from '../../../model/queues/queue.ts';
+import type { Topic } from '../../../model/topics/topic.ts';
 
 export interface Backlog {
   /** Such as `queue work has 3 leased messages`. Empty if nothing will be delivered. */

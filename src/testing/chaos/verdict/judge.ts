@@ -1,6 +1,6 @@
 /** Decides from the evidence about one message whose fault it was. Where the evidence allows two stories, it says so. */
-import type { ChaosFault } from '../../../model/chaos.ts';
-import type { TraceState, Whereabouts } from '../../../model/trace.ts';
+import type { ChaosFault } from '../../../model/operations/chaos.ts';
+import type { TraceState, Whereabouts } from '../../../model/queues/trace.ts';
 import type { ProcessEnd } from '../history.ts';
 import type { Delivery, Upload } from '../program/traffic.ts';
 import type { Judgement } from './story.ts';

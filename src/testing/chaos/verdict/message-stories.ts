@@ -1,6 +1,6 @@
 /** Chooses a few of a run's bad messages, gathers the evidence about each, and tells their stories. */
-import type { ChaosExplanation, ChaosFault } from '../../../model/chaos.ts';
-import { RECIPIENT_KINDS, recipientName } from '../../../model/trace-text.ts';
+import type { ChaosExplanation, ChaosFault } from '../../../model/operations/chaos.ts';
+import { RECIPIENT_KINDS, recipientName } from '../../../model/queues/trace-text.ts';
 import type { ProcessEnd } from '../history.ts';
 import type { Run } from '../parts.ts';
 import type { Delivery, Upload } from '../program/traffic.ts';

@@ -1,5 +1,5 @@
 /** Explains a program that has exited, or has stopped working. */
-import type { ChaosExplanation, ChaosFault } from '../../../model/chaos.ts';
+import type { ChaosExplanation, ChaosFault } from '../../../model/operations/chaos.ts';
 import type { History, ProcessEnd } from '../history.ts';
 import type { Traffic } from '../program/traffic.ts';
 import { endStep, explanation, faultSteps, type Judgement } from './story.ts';

@@ -1,7 +1,8 @@
 /** Reads what the broker holds at the end of a chaos run, and finds the messages that the program has reported as sent. */
+
+import { tryParseJson } from '../../../base/json.ts';
 import type { Client, Message } from '../../../client/index.ts';
-import { tryParseJson } from '../../../model/json.ts';
-import { isInternal } from '../../../model/topic.ts';
+import { isInternal } from '../../../model/topics/topic.ts';
 import type { Options } from '../options.ts';
 
 type Content = Pick<Message, 'key' | 'value' | 'headers'>;

@@ -1,5 +1,5 @@
 /** The words from which the stories of a chaos run are made. */
-import type { ChaosCause, ChaosExplanation, ChaosFault, ChaosScenario } from '../../../model/chaos.ts';
+import type { ChaosCause, ChaosExplanation, ChaosFault, ChaosScenario } from '../../../model/operations/chaos.ts';
 import type { ProcessEnd } from '../history.ts';
 
 export type Step = ChaosExplanation['story'][number];

@@ -1,5 +1,5 @@
 /** Asks the broker what it has done with a message, as `callboard trace` does. */
-import type { Recipient, Whereabouts } from '../../../model/trace.ts';
+import type { Recipient, Whereabouts } from '../../../model/queues/trace.ts';
 import type { Place } from '../messages/load.ts';
 
 export interface Trace {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import pg from 'pg';
 import { outbox } from '../../../../src/client/index.ts';
-import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../../src/model/outbox.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../../src/model/components/outbox.ts';
 import { startConnectors } from '../../../support/connectors/harness.ts';
 import { folderFor } from '../../../support/connectors/peers.ts';
 import { server, withServer } from '../../../support/connectors/postgres/fixture.ts';

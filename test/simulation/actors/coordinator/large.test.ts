@@ -4,7 +4,7 @@ import type { CoordinatorResponse } from '../../../../actors/coordinator/contrac
 import { coordinatorOf } from '../../../../src/core/group/hash.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../../src/model/limits.ts';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { type Answer, coordinator, StorageNode } from '../../../support/actors/state-storage-world.ts';
 

@@ -1,7 +1,7 @@
 /** A group of the JavaScript client skips no stored message, whereas a Kafka group follows Kafka's rules. Simulated time. */
 import anyTest from 'ava';
 import { id } from '../../../../src/model/ids.ts';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import { scanAfterAMonth, unsetOffsetRetention } from '../../../support/waits/group-expiry.ts';
 import { advance, call, cluster, createTopic, RemotingClient } from '../../../support/waits/rocketmq-cluster.ts';
 

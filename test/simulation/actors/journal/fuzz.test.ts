@@ -7,7 +7,7 @@ import type { DiskEffect, DiskOperation } from '../../../../runtime/simulated/fa
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { GIB, KIB, MIB } from '../../../../src/model/limits.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../../../src/model/topics/topic.ts';
 import { Promises } from '../../../support/actors/journal/promises.ts';
 import { runSeeds } from '../../../support/actors/seeds.ts';
 import { sized } from '../../../support/long.ts';

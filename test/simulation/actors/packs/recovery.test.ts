@@ -2,10 +2,10 @@
 
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { writeInt16 } from '../../../../src/base/bytes.ts';
 import { ENTRY_BYTES } from '../../../../src/core/log/format/entry.ts';
-import { stampProducer, TRANSACTIONAL_FLAG } from '../../../../src/model/batch.ts';
-import { writeInt16 } from '../../../../src/model/bytes.ts';
 import { id } from '../../../../src/model/ids.ts';
+import { stampProducer, TRANSACTIONAL_FLAG } from '../../../../src/records/batch.ts';
 import { FIRST, PARTITIONS, PackWorld } from '../../../support/actors/packs/world.ts';
 import { batch } from '../../../support/storage-world.ts';
 

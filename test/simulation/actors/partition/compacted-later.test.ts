@@ -2,9 +2,9 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { compress } from '../../../../src/compression/compression.ts';
-import { BatchBuilder, type BatchOptions } from '../../../../src/model/batch-builder.ts';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../../../src/model/limits.ts';
+import { BatchBuilder, type BatchOptions } from '../../../../src/records/batch-builder.ts';
 import { StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;

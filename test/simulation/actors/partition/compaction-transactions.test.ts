@@ -5,7 +5,10 @@
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
 import fc from 'fast-check';
+import { writeInt16, writeInt32 } from '../../../../src/base/bytes.ts';
 import { producersPath } from '../../../../src/core/log/format/paths.ts';
+import { id, type Offset } from '../../../../src/model/ids.ts';
+import { KIB } from '../../../../src/model/limits.ts';
 import {
   batchesIn,
   DELETE_HORIZON_FLAG,
@@ -14,13 +17,10 @@ import {
   readNextOffset,
   readProducerId,
   TRANSACTIONAL_FLAG,
-} from '../../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
-import { writeInt16, writeInt32 } from '../../../../src/model/bytes.ts';
-import { isControl, isTransactional, readMarker } from '../../../../src/model/control.ts';
-import { id, type Offset } from '../../../../src/model/ids.ts';
-import { KIB } from '../../../../src/model/limits.ts';
-import { openRecords } from '../../../../src/model/record.ts';
+} from '../../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
+import { isControl, isTransactional, readMarker } from '../../../../src/records/control.ts';
+import { openRecords } from '../../../../src/records/record.ts';
 import { sized } from '../../../support/long.ts';
 import { StorageWorld } from '../../../support/storage-world.ts';
 

@@ -5,7 +5,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { KIB } from '../../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../../src/model/topics/topic.ts';
 import { sized } from '../../../support/long.ts';
 import { seedsUpTo } from '../../../support/seeds.ts';
 import { batch, StorageWorld } from '../../../support/storage-world.ts';

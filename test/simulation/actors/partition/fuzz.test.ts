@@ -5,10 +5,10 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { id, type Offset } from '../../../../src/model/ids.ts';
 import { GIB, KIB } from '../../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../../src/model/topics/topic.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
 import { runSeeds } from '../../../support/actors/seeds.ts';
 import { sized } from '../../../support/long.ts';
 import { seedsUpTo } from '../../../support/seeds.ts';

@@ -1,13 +1,13 @@
 /** An abort marker that is destroyed together with its entry must not let the next commit cover the aborted records. */
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
+import { writeInt16 } from '../../../../src/base/bytes.ts';
 import { ENTRY_BYTES } from '../../../../src/core/log/format/entry.ts';
 import { producersPath, segmentIndexPath, segmentPath } from '../../../../src/core/log/format/paths.ts';
-import { stampProducer, TRANSACTIONAL_FLAG } from '../../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
-import { writeInt16 } from '../../../../src/model/bytes.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { BLOCK_BYTES } from '../../../../src/model/limits.ts';
+import { stampProducer, TRANSACTIONAL_FLAG } from '../../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
 import { FIRST as P, PARTITIONS, PackWorld } from '../../../support/actors/packs/world.ts';
 import { batch, records } from '../../../support/storage-world.ts';
 

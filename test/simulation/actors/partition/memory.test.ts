@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { ResourceCounts } from '../../../../runtime/kernel/resource-tracker.ts';
 import { ShardProducers } from '../../../../src/core/log/producers/shard-producers.ts';
-import { HeapBudget } from '../../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../../src/model/budgets/heap-account.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
 import { batch, StorageWorld } from '../../../support/storage-world.ts';

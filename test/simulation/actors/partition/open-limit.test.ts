@@ -1,7 +1,7 @@
 /** A shard opens only as many partitions as its heap can hold. */
 import test from 'ava';
 import { PARTITION_BYTES, PartitionMemory } from '../../../../src/core/log/partition-memory.ts';
-import { HeapBudget } from '../../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../../src/model/budgets/heap-account.ts';
 import { batch, StorageWorld } from '../../../support/storage-world.ts';
 
 function fullShard() {

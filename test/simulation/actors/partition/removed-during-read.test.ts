@@ -2,10 +2,10 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import type { DiskOperation } from '../../../../runtime/simulated/faults.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { id, type Offset, type Timestamp } from '../../../../src/model/ids.ts';
 import { KIB } from '../../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../../src/model/topics/topic.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
 import { records, StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;

@@ -1,11 +1,11 @@
 /** Transactions in a partition: coordinator verification, read isolation and recovery of producer state. */
 import { crc32c } from '@node-rs/crc32';
 import test, { type ExecutionContext } from 'ava';
+import { writeInt16, writeInt32 } from '../../../../src/base/bytes.ts';
 import { producersPath, segmentPath } from '../../../../src/core/log/format/paths.ts';
-import { TRANSACTIONAL_FLAG } from '../../../../src/model/batch.ts';
-import { writeInt16, writeInt32 } from '../../../../src/model/bytes.ts';
 import { id, type Offset, type ProducerEpoch, type ProducerId } from '../../../../src/model/ids.ts';
 import { KIB } from '../../../../src/model/limits.ts';
+import { TRANSACTIONAL_FLAG } from '../../../../src/records/batch.ts';
 import { batch, records, StorageWorld } from '../../../support/storage-world.ts';
 
 const P = 64;

@@ -1,9 +1,9 @@
 /** The `follows` flag keeps a new producer's later batches from overtaking its first one. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { stampProducer } from '../../../../src/model/batch.ts';
 import { fault } from '../../../../src/model/faults.ts';
 import { id } from '../../../../src/model/ids.ts';
+import { stampProducer } from '../../../../src/records/batch.ts';
 import type { ProduceReply, ProduceRequest } from '../../../../src/requests/calls/produce.ts';
 import { batchOf, ConnectionWorld } from '../../../support/actors/connection/world.ts';
 import { batch, StorageWorld } from '../../../support/storage-world.ts';

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client as Connection } from 'pg';
 import { connect, outbox } from '../../../../src/client/index.ts';
-import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../../src/model/outbox.ts';
+import { type OutboxTables, outboxDefinition, outboxTablesOf } from '../../../../src/model/components/outbox.ts';
 import { helpersOf } from '../../../support/connectors/harness.ts';
 import { readUntil } from '../../../support/connectors/peers.ts';
 import { LONG } from '../../../support/long.ts';

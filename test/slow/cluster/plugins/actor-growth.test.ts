@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { connect } from '../../../../src/client/index.ts';
-import { PARTITION_KEY, type PartitionGrowth } from '../../../../src/model/keyed-actors.ts';
+import { PARTITION_KEY, type PartitionGrowth } from '../../../../src/model/components/keyed-actors.ts';
 import { backup, start, temporaryFolder } from '../../../support/backup/support.ts';
 import { caughtUp } from '../../../support/mirror/support.ts';
 import { checkSequences, deploySequences, SequenceWorkload } from '../../../support/plugins/sequences.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { connect } from '../../../../src/client/index.ts';
-import type { PluginStatus } from '../../../../src/model/plugins.ts';
+import type { PluginStatus } from '../../../../src/model/components/plugins.ts';
 import { temporaryFolder } from '../../../support/backup/support.ts';
 import { NOTICES_FAILURES, startCluster } from '../../../support/start.ts';
 import { until } from '../../../support/until.ts';

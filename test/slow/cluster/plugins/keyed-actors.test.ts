@@ -8,7 +8,7 @@ import { setTimeout } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
 import { type Client, connect } from '../../../../src/client/index.ts';
-import { type ActorRecord, decodeActor, holdsActor } from '../../../../src/model/keyed-actors.ts';
+import { type ActorRecord, decodeActor, holdsActor } from '../../../../src/model/components/keyed-actors.ts';
 import { backup, contentsOf, start, temporaryFolder } from '../../../support/backup/support.ts';
 import { caughtUp } from '../../../support/mirror/support.ts';
 import { checkBooks, transferOf } from '../../../support/plugins/bank.ts';

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import type { ChaosReport } from '../../../../src/model/chaos.ts';
+import type { ChaosReport } from '../../../../src/model/operations/chaos.ts';
 import { BIN } from '../../../support/node.ts';
 import { needs } from '../../../support/optional.ts';
 import { chaos, folder } from '../../../support/testing/chaos.ts';

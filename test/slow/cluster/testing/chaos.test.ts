@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { CHAOS_SCENARIOS } from '../../../../src/model/chaos.ts';
+import { CHAOS_SCENARIOS } from '../../../../src/model/operations/chaos.ts';
 import { chaos, folder } from '../../../support/testing/chaos.ts';
 
 test('a job worker passes', async (t) => {

@@ -7,7 +7,7 @@ import { resume } from '../../../../actors/messaging/continuation.ts';
 import { queueCoordinatorAddress } from '../../../../actors/queue-coordinator/contract.ts';
 import { VHOST_TOPIC_MARK } from '../../../../src/model/amqp/mapping.ts';
 import type { PartitionId } from '../../../../src/model/ids.ts';
-import { coordinatorOfScope } from '../../../../src/model/queue.ts';
+import { coordinatorOfScope } from '../../../../src/model/queues/queue.ts';
 import type { Settings } from '../../../../src/settings/settings.ts';
 import { SimulatedCluster, type Task } from '../../../../src/testing/simulation/cluster.ts';
 import type { SimulatedNode } from '../../../../src/testing/simulation/node.ts';

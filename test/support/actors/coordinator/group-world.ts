@@ -1,7 +1,7 @@
 /** Extends StateWorld with helpers for group coordinator requests. */
 import type { CoordinatorResponse, GroupRequest } from '../../../../actors/coordinator/contract.ts';
-import type { TopicPartitions as GroupPartitions } from '../../../../src/model/group.ts';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { TopicPartitions as GroupPartitions } from '../../../../src/model/groups/group.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { smallBatch } from '../../batches.ts';
 import { StateWorld, type StateWorldOptions } from '../state-world.ts';

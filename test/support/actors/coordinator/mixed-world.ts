@@ -1,6 +1,6 @@
 /** Simulates classic and KIP-848 clients in one group, and checks that no partition ever has two consumers. */
 import type { GroupRequest } from '../../../../actors/coordinator/contract.ts';
-import type { NamedPartitions } from '../../../../src/model/group.ts';
+import type { NamedPartitions } from '../../../../src/model/groups/group.ts';
 import type { ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { beatOf, codeOf, GROUP, GroupWorld, replyOf } from './group-world.ts';
 

@@ -2,7 +2,7 @@
  * A model of one partition's durability guarantees, for fuzz tests. Only a power failure may lose a record that was
  * acknowledged or read.
  */
-import type { TopicSettings } from '../../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../../src/model/topics/topic.ts';
 
 /** Allowance for the duration of an fsync and of one in flight before it. */
 const SLACK_MS = 150;

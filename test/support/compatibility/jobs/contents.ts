@@ -1,8 +1,8 @@
 /** The jobs of the recordings. `fillEveryState` uses only calls that the client of 0.3.0 has too. */
 import type { Client, JobInfo, Jobs, RunningJob } from '../../../../src/client/index.ts';
-import { JOB } from '../../../../src/model/job.ts';
-import { PROPERTY } from '../../../../src/model/properties.ts';
-import { MESSAGE_STATES } from '../../../../src/model/queue.ts';
+import { JOB } from '../../../../src/model/queues/job.ts';
+import { MESSAGE_STATES } from '../../../../src/model/queues/queue.ts';
+import { PROPERTY } from '../../../../src/records/properties.ts';
 import { recordsIn } from '../../mirror/support.ts';
 import { until } from '../../until.ts';
 

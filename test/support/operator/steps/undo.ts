@@ -1,6 +1,6 @@
 /** Steps that make a mistake and take it back. An undone mistake is allowed no loss, whatever happens in between. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Impact } from '../../../../src/model/impact.ts';
+import type { Impact } from '../../../../src/model/operations/impact.ts';
 import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
 import { ALL_TOPICS, type Consumer, isComponent, isQueue, readersOf } from '../consumers.ts';

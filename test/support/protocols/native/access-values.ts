@@ -7,9 +7,9 @@ import {
   SASL_MECHANISMS,
   SCRAM_MECHANISMS,
   TOPIC_MODES,
-} from '../../../../src/model/access.ts';
-import { DELEGATION_TYPES } from '../../../../src/model/delegations.ts';
-import { LIVENESS } from '../../../../src/model/live-settings.ts';
+} from '../../../../src/model/access/access.ts';
+import { DELEGATION_TYPES } from '../../../../src/model/access/delegations.ts';
+import { LIVENESS } from '../../../../src/model/metadata/live-settings.ts';
 import { SESSION_SORTS, SESSION_STATES } from '../../../../src/model/mqtt/reports.ts';
 import { AMQP_ACTIONS } from '../../../../src/requests/calls/amqp.ts';
 

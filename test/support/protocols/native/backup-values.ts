@@ -1,6 +1,6 @@
 /** Arbitrary requests and replies of the backup calls. */
 import fc from 'fast-check';
-import { BACKUP_ID } from '../../../../src/model/backup.ts';
+import { BACKUP_ID } from '../../../../src/model/operations/backup.ts';
 import { BACKUP_ACTIONS, RESTORE_ACTIONS } from '../../../../src/requests/calls/backups.ts';
 
 type Shape = Record<string, fc.Arbitrary<unknown>>;

@@ -1,6 +1,6 @@
 /** Arbitrary requests and replies of the connectors call. */
 import fc from 'fast-check';
-import { CONNECTOR_ACTIONS, CONNECTOR_STATES } from '../../../../src/model/connectors.ts';
+import { CONNECTOR_ACTIONS, CONNECTOR_STATES } from '../../../../src/model/components/connectors.ts';
 import { withMatchingTime } from './plugin-values.ts';
 
 const PLAIN = { noNullPrototype: true } as const;

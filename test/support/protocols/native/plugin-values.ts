@@ -1,6 +1,6 @@
 /** Arbitrary requests and replies of the plugins call. */
 import fc from 'fast-check';
-import { PLUGIN_ACTIONS, PLUGIN_STATES } from '../../../../src/model/plugins.ts';
+import { PLUGIN_ACTIONS, PLUGIN_STATES } from '../../../../src/model/components/plugins.ts';
 
 /** A plugin or connector whose process runs is `stalled` if, and only if, it has `stalledSince`. */
 export const withMatchingTime = <T extends { state: string }>(status: T): T =>

@@ -1,7 +1,7 @@
 /** Generators of valid requests and responses for the queue and scheduling calls. */
 import fc from 'fast-check';
 import { fault } from '../../../../src/model/faults.ts';
-import { MESSAGE_STATES, QUEUE_DEFAULTS } from '../../../../src/model/queue.ts';
+import { MESSAGE_STATES, QUEUE_DEFAULTS } from '../../../../src/model/queues/queue.ts';
 
 type Fields = Record<string, fc.Arbitrary<unknown>>;
 

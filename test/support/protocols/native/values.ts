@@ -1,10 +1,10 @@
 /** Generators of valid requests and responses for every native call. */
 
 import fc from 'fast-check';
-import { SUBJECT_KINDS } from '../../../../src/model/dependents.ts';
 import { fault } from '../../../../src/model/faults.ts';
-import { CONSUMER_KINDS } from '../../../../src/model/impact.ts';
 import { MIRROR_ACTIONS } from '../../../../src/model/mirror/spec.ts';
+import { SUBJECT_KINDS } from '../../../../src/model/operations/dependents.ts';
+import { CONSUMER_KINDS } from '../../../../src/model/operations/impact.ts';
 import type { Hello, HelloAnswer } from '../../../../src/protocols/native/hello.ts';
 import { ACTOR_ACTIONS } from '../../../../src/requests/calls/plugins.ts';
 import type { NativeCallName, ReplyOf, RequestOf } from '../../../../src/requests/request.ts';

@@ -1,7 +1,7 @@
 /** What users do, through every protocol. An operation that the broker refuses may throw. */
 import type { PartitionIndex, TopicId } from '../../../../src/model/ids.ts';
-import type { QueueSettings } from '../../../../src/model/queue.ts';
-import type { TopicSettings } from '../../../../src/model/topic.ts';
+import type { QueueSettings } from '../../../../src/model/queues/queue.ts';
+import type { TopicSettings } from '../../../../src/model/topics/topic.ts';
 import { append, batch, fetched } from '../../kafka/requests.ts';
 import { messagesOf } from '../../rocketmq-wire.ts';
 import type { Place, Right, Route } from './oracle.ts';

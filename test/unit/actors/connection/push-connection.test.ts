@@ -10,7 +10,7 @@ import {
 import { type ListenerInit, makeListener } from '../../../../actors/listener/listener.ts';
 import { RESPONSE_MS_MAX } from '../../../../actors/requests/request-context.ts';
 import type { Context, Kind } from '../../../../runtime/actor.ts';
-import { HeapBudget } from '../../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../../src/model/budgets/heap-account.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { FRAME_MS_MAX, HELLO_MS_MAX, KIB, LOGIN_MS_MAX, MIB, WRITE_MS_MAX } from '../../../../src/model/limits.ts';
 import type { NewMessage } from '../../../../src/model/message.ts';

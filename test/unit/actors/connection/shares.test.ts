@@ -3,7 +3,7 @@ import test from 'ava';
 import { CONNECTION_BYTES } from '../../../../actors/connection-costs.ts';
 import { ConnectionShares } from '../../../../actors/listener/connection-shares.ts';
 import { Policy } from '../../../../src/core/access/policy.ts';
-import { HeapBudget } from '../../../../src/model/heap-account.ts';
+import { HeapBudget } from '../../../../src/model/budgets/heap-account.ts';
 import { NO_SECURITY } from '../../../../src/testing/simulation/no-security.ts';
 
 const policy = new Policy({ enabled: true, superusers: ['admin'], userShare: 0.5, now: () => 0 });

@@ -1,6 +1,6 @@
 /** Classic groups on the real actor kernel: held responses, restarts, full disks and shutdown. */
 import test from 'ava';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../../../src/requests/request.ts';
 import { codeOf, GROUP, GroupWorld, joining } from '../../../support/actors/coordinator/group-world.ts';
 import { coordinatorName } from '../../../support/actors/state-world.ts';

@@ -1,6 +1,6 @@
 /** Heartbeats delayed by the network or by a suspended node. */
 import test from 'ava';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../../src/requests/request.ts';
 import {
   type Beat,

@@ -1,6 +1,6 @@
 /** Committed offsets that point past records lost in a power failure under `interval` durability. */
 import test from 'ava';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { GROUP, GroupWorld } from '../../../support/actors/coordinator/group-world.ts';
 

@@ -3,7 +3,7 @@ import test from 'ava';
 import type { GroupRequest } from '../../../../actors/coordinator/contract.ts';
 import { Topics } from '../../../../src/core/group/groups.ts';
 import { coordinatorOf } from '../../../../src/core/group/hash.ts';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../../src/requests/request.ts';
 import { GROUP, type GroupWorld, joining, world } from '../../../support/actors/coordinator/group-world.ts';
 import { smallBatch } from '../../../support/batches.ts';

@@ -8,7 +8,7 @@ import { type Fault, fault } from '../../../../src/model/faults.ts';
 import { id, type TopicId } from '../../../../src/model/ids.ts';
 import { GIB, MIB } from '../../../../src/model/limits.ts';
 import { ShardMetadata } from '../../../../src/model/metadata/shared-metadata.ts';
-import type { Topic } from '../../../../src/model/topic.ts';
+import type { Topic } from '../../../../src/model/topics/topic.ts';
 import { NO_PROPERTIES } from '../../../../src/protocols/mqtt/packets.ts';
 import { resolveSettings } from '../../../../src/settings/config.ts';
 import { mqttOptionsOf } from '../../../../src/settings/mqtt.ts';

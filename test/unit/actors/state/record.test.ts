@@ -1,8 +1,8 @@
 /** State log packing and replay: incomplete snapshots, trimmed logs and batch sizes. */
 import test from 'ava';
 import { type Packed, packSnapshot, packSteps, Replay } from '../../../../actors/state/record.ts';
-import { batchesIn, readNextOffset, stampBatch } from '../../../../src/model/batch.ts';
 import { id } from '../../../../src/model/ids.ts';
+import { batchesIn, readNextOffset, stampBatch } from '../../../../src/records/batch.ts';
 import { codec } from '../../../support/actors/state-world.ts';
 
 /** A state machine that collects its records in a list. */

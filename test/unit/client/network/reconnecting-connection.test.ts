@@ -10,7 +10,7 @@ import { Backoff } from '../../../../src/client/network/backoff.ts';
 import { measureResponse } from '../../../../src/client/network/wire.ts';
 import type { Transport } from '../../../../src/client/ports.ts';
 import { fault } from '../../../../src/model/faults.ts';
-import { parseHandle } from '../../../../src/model/schedule.ts';
+import { parseHandle } from '../../../../src/model/queues/schedule.ts';
 import type { Request } from '../../../../src/requests/request.ts';
 import { FakeNode, type Fate } from '../../../support/client/fake-node.ts';
 import { SeededRandom, SimulatedClock } from '../../../support/client/simulated-clock.ts';

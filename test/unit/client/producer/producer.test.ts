@@ -3,10 +3,10 @@
 import test from 'ava';
 import { CallboardError } from '../../../../src/client/errors.ts';
 import type { Sent } from '../../../../src/client/message.ts';
-import { BATCH_HEADER_BYTES } from '../../../../src/model/batch.ts';
-import { encodeFailed } from '../../../../src/model/failed-records.ts';
+import { encodeFailed } from '../../../../src/model/components/failed-records.ts';
 import { fault } from '../../../../src/model/faults.ts';
-import { Records } from '../../../../src/model/record.ts';
+import { BATCH_HEADER_BYTES } from '../../../../src/records/batch.ts';
+import { Records } from '../../../../src/records/record.ts';
 import type { ProduceRequest } from '../../../../src/requests/calls/produce.ts';
 import type { Reply, Request } from '../../../../src/requests/request.ts';
 import { SeededRandom } from '../../../support/client/simulated-clock.ts';

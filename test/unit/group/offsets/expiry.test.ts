@@ -7,7 +7,7 @@ import { commitKafkaOffsets } from '../../../../src/core/group/offsets/kafka-com
 import { commit as decide } from '../../../../src/core/group/offsets/offsets.ts';
 import { topicOf } from '../../../../src/core/group/partition-sets.ts';
 import type { CommittedEntry } from '../../../../src/core/group/record.ts';
-import { COMPONENT_KINDS, type Component, declare } from '../../../../src/model/components.ts';
+import { COMPONENT_KINDS, type Component, declare } from '../../../../src/model/components/components.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { ClassicWorld, INITIAL_MS } from '../../../support/group/classic-world.ts';
 import { FakeConsumer, GROUP, MachineWorld } from '../../../support/group/machine-world.ts';

@@ -12,7 +12,7 @@ import { commitInTransaction } from '../../../../src/core/group/offsets/pending-
 import { partitionKey } from '../../../../src/core/group/partition-sets.ts';
 import type { GroupRecord } from '../../../../src/core/group/record.ts';
 import type { Result } from '../../../../src/model/faults.ts';
-import type { KafkaCommit } from '../../../../src/model/group.ts';
+import type { KafkaCommit } from '../../../../src/model/groups/group.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { GROUP, MachineWorld } from '../../../support/group/machine-world.ts';
 import { seedOf } from '../../../support/seeds.ts';

@@ -9,6 +9,7 @@ import { OpenBatch, rewriteBatch } from '../../../../src/core/log/compaction/bat
 import { type CompactionTools, filterPiece, noteKeys } from '../../../../src/core/log/compaction/cleaner.ts';
 import { keysMax, OffsetMap } from '../../../../src/core/log/compaction/offset-map.ts';
 import { ENTRY_BYTES, INDEX_SEED, readEntry, writeEntry } from '../../../../src/core/log/format/entry.ts';
+import { id } from '../../../../src/model/ids.ts';
 import {
   CODECS,
   DELETE_HORIZON_FLAG,
@@ -23,10 +24,9 @@ import {
   readNextOffset,
   readRecordCount,
   stampBatch,
-} from '../../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
-import { id } from '../../../../src/model/ids.ts';
-import { openRecords } from '../../../../src/model/record.ts';
+} from '../../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
+import { openRecords } from '../../../../src/records/record.ts';
 import { sized } from '../../../support/long.ts';
 
 const tools: CompactionTools = { crc32c, hash: (key) => hash('sha256', key, 'buffer'), compress, decompress };

@@ -5,7 +5,7 @@ import { planCompaction } from '../../../../src/core/log/compaction/plan.ts';
 import { PartitionLog } from '../../../../src/core/log/partition/partition-log.ts';
 import { fromRecord } from '../../../../src/core/log/partition/segment.ts';
 import { id } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS, type TopicSettings } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS, type TopicSettings } from '../../../../src/model/topics/topic.ts';
 
 interface Given {
   /** The time from which each segment ages. Each holds ten records. */

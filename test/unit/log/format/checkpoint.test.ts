@@ -8,8 +8,8 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
 } from '../../../../src/core/log/format/checkpoint.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
 import { id } from '../../../../src/model/ids.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
 import { seedOf } from '../../../support/seeds.ts';
 
 const batches = fc.array(

@@ -8,7 +8,7 @@ import { Flushing, type Work } from '../../../../src/core/log/partition/flushing
 import { PartitionLog } from '../../../../src/core/log/partition/partition-log.ts';
 import { id, type Offset, type PartitionId } from '../../../../src/model/ids.ts';
 import { MIB } from '../../../../src/model/limits.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { batchOf } from '../../../support/batches.ts';
 
 /** An allocator that counts the allocated bytes. */

@@ -5,7 +5,7 @@ import type { Memory } from '../../../../src/core/log/partition/chunk.ts';
 import { PartitionLog } from '../../../../src/core/log/partition/partition-log.ts';
 import { id } from '../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../src/model/limits.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { batch } from '../../../support/storage-world.ts';
 
 let allocated = 0;

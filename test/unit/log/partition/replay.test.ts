@@ -6,7 +6,7 @@ import { PartitionLog, TAIL_BLOCK_NEEDED } from '../../../../src/core/log/partit
 import { Replay } from '../../../../src/core/log/partition/replay.ts';
 import { fromRecord } from '../../../../src/core/log/partition/segment.ts';
 import { type Epoch, id, type Offset, type PartitionId } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { batchOf } from '../../../support/batches.ts';
 
 const P = 64;

@@ -5,7 +5,7 @@ import type { Memory } from '../../../../src/core/log/partition/chunk.ts';
 import { PartitionLog } from '../../../../src/core/log/partition/partition-log.ts';
 import { retain } from '../../../../src/core/log/partition/retention.ts';
 import { id } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { batch } from '../../../support/storage-world.ts';
 
 function allocate(length: number): Memory {

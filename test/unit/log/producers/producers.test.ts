@@ -4,9 +4,9 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
 import { Producers, type Verdict } from '../../../../src/core/log/producers/producers.ts';
-import { stampBatch } from '../../../../src/model/batch.ts';
-import { markerBatch } from '../../../../src/model/control.ts';
 import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../../src/model/ids.ts';
+import { stampBatch } from '../../../../src/records/batch.ts';
+import { markerBatch } from '../../../../src/records/control.ts';
 import { smallBatch } from '../../../support/batches.ts';
 import { sized } from '../../../support/long.ts';
 

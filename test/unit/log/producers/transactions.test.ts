@@ -2,7 +2,9 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import fc from 'fast-check';
+import { writeInt16, writeInt32 } from '../../../../src/base/bytes.ts';
 import { Producers } from '../../../../src/core/log/producers/producers.ts';
+import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../../src/model/ids.ts';
 import {
   readBaseSequence,
   readNextOffset,
@@ -10,16 +12,14 @@ import {
   readProducerId,
   stampBatch,
   TRANSACTIONAL_FLAG,
-} from '../../../../src/model/batch.ts';
-import { writeInt16, writeInt32 } from '../../../../src/model/bytes.ts';
+} from '../../../../src/records/batch.ts';
 import {
   epochMarkerBatch,
   isControl,
   isTransactional,
   markerBatch,
   readMarker,
-} from '../../../../src/model/control.ts';
-import { type Epoch, id, type Offset, type ProducerEpoch, type ProducerId } from '../../../../src/model/ids.ts';
+} from '../../../../src/records/control.ts';
 import { smallBatch } from '../../../support/batches.ts';
 
 function transactional(producer: number, epoch: number, sequence: number, count = 1): Uint8Array {

@@ -1,16 +1,16 @@
 /** Whose `x-death` a record has, however it is read. */
 import test from 'ava';
 import { copyMessage, decodeSpan, relocatedHeaders } from '../../../../src/core/delivery/record-decoding.ts';
-import { NO_PRODUCER, stampProducer } from '../../../../src/model/batch.ts';
-import { BatchBuilder } from '../../../../src/model/batch-builder.ts';
-import { brokerProducerId } from '../../../../src/model/broker-producer.ts';
 import { FIRST_SCHEDULER_PARTITION, FIRST_USER_PARTITION, id } from '../../../../src/model/ids.ts';
 import type { StoredMessage } from '../../../../src/model/message.ts';
-import { coordinatorOfScope, RELOCATION_LOG } from '../../../../src/model/queue.ts';
-import type { RecordHeader } from '../../../../src/model/record.ts';
+import { coordinatorOfScope, RELOCATION_LOG } from '../../../../src/model/queues/queue.ts';
+import { brokerProducerId } from '../../../../src/model/topics/broker-producer.ts';
 import { recordDeath, skipsQueue, withHistoryMarked } from '../../../../src/protocols/amqp/deaths.ts';
 import { tableOf } from '../../../../src/protocols/amqp/properties.ts';
 import { asArray, asInteger, asTable } from '../../../../src/protocols/amqp/table.ts';
+import { NO_PRODUCER, stampProducer } from '../../../../src/records/batch.ts';
+import { BatchBuilder } from '../../../../src/records/batch-builder.ts';
+import type { RecordHeader } from '../../../../src/records/record.ts';
 
 const topics = new Map();
 const DEATH = { queue: 'q', reason: 'expired', exchange: '', routingKey: '', replacesKey: false, now: 0 } as const;

@@ -7,9 +7,9 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { PartitionStream } from '../../../../src/client/fetch/partition-stream.ts';
-import { CODECS, codecOf, readAttributes } from '../../../../src/model/batch.ts';
-import { checkBatch } from '../../../../src/model/batch-check.ts';
 import { id } from '../../../../src/model/ids.ts';
+import { CODECS, codecOf, readAttributes } from '../../../../src/records/batch.ts';
+import { checkBatch } from '../../../../src/records/batch-check.ts';
 
 interface Sample {
   readonly codec: string;

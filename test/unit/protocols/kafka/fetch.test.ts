@@ -2,17 +2,17 @@
 
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
-import { stampBatch, stampMaxTimestamp } from '../../../../src/model/batch.ts';
-import { epochMarkerBatch, markerBatch } from '../../../../src/model/control.ts';
 import { fault } from '../../../../src/model/faults.ts';
 import { id } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { NO_UUID } from '../../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../../src/protocols/kafka/faults.ts';
 import { KafkaFetchSession } from '../../../../src/protocols/kafka/fetch-session.ts';
 import { serveFetch } from '../../../../src/protocols/kafka/serve/fetch.ts';
 import type { Peer } from '../../../../src/protocols/kafka/service.ts';
 import { TopicNames } from '../../../../src/protocols/kafka/topic-names.ts';
+import { stampBatch, stampMaxTimestamp } from '../../../../src/records/batch.ts';
+import { epochMarkerBatch, markerBatch } from '../../../../src/records/control.ts';
 import { batch, fetchRequest } from '../../../support/kafka/requests.ts';
 
 const place = { topic: id<never>(7), partition: id<never>(0) };

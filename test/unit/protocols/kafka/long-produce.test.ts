@@ -1,7 +1,7 @@
 /** An oversized Produce request splits into equivalent smaller requests, however its bytes are chunked. */
 import test from 'ava';
 import fc from 'fast-check';
-import { readInt32, writeInt32 } from '../../../../src/model/bytes.ts';
+import { readInt32, writeInt32 } from '../../../../src/base/bytes.ts';
 import { KIB } from '../../../../src/model/limits.ts';
 import { type ProduceRequest, produce } from '../../../../src/protocols/kafka/calls/produce.ts';
 import { decodeRequest, HEAD_BYTES, readHead } from '../../../../src/protocols/kafka/codec/frame.ts';

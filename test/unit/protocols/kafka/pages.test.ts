@@ -2,7 +2,7 @@
 
 import test from 'ava';
 import { id } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS, type Topic } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS, type Topic } from '../../../../src/model/topics/topic.ts';
 import type { DescribeTopicPartitionsResponse } from '../../../../src/protocols/kafka/calls/describe-topic-partitions.ts';
 import { serveDescribeTopicPartitions } from '../../../../src/protocols/kafka/serve/describe-topic-partitions.ts';
 import type { Peer } from '../../../../src/protocols/kafka/service.ts';

@@ -1,18 +1,18 @@
 /** The tables in docs/reference/kafka-compatibility.md match the code. */
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
+import { writeInt16, writeInt64 } from '../../../../src/base/bytes.ts';
 import { PartitionStream } from '../../../../src/client/fetch/partition-stream.ts';
 import type { Message } from '../../../../src/client/message.ts';
 import { compressorFor } from '../../../../src/compression/compression.ts';
-import { CONTROL_FLAG, LOG_APPEND_TIME_FLAG, readAttributes } from '../../../../src/model/batch.ts';
-import type { BatchOptions } from '../../../../src/model/batch-builder.ts';
-import { writeInt16, writeInt64 } from '../../../../src/model/bytes.ts';
 import { id } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
-import { UNALTERED } from '../../../../src/model/topic-defaults.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
+import { UNALTERED } from '../../../../src/model/topics/topic-defaults.ts';
 import { topicConfigs } from '../../../../src/protocols/kafka/config/configs.ts';
 import { nodeConfigNames, showConfigs } from '../../../../src/protocols/kafka/config/default-configs.ts';
 import { coordinatorErrorOf, type ErrorCode, errorOf, errors } from '../../../../src/protocols/kafka/faults.ts';
+import { CONTROL_FLAG, LOG_APPEND_TIME_FLAG, readAttributes } from '../../../../src/records/batch.ts';
+import type { BatchOptions } from '../../../../src/records/batch-builder.ts';
 import { batchOf, type PlainRecord } from '../../../support/batches.ts';
 import { faultCodes } from '../../../support/fault-codes.ts';
 

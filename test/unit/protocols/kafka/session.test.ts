@@ -1,9 +1,9 @@
 /** KafkaSession in isolation: the requests that it issues and its responses. */
 import test from 'ava';
 import { fault } from '../../../../src/model/faults.ts';
-import { GROUP_BOUNDS } from '../../../../src/model/group-settings.ts';
+import { GROUP_BOUNDS } from '../../../../src/model/groups/group-settings.ts';
 import { id } from '../../../../src/model/ids.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { apiVersions } from '../../../../src/protocols/kafka/calls/api-versions.ts';
 import { fetch } from '../../../../src/protocols/kafka/calls/fetch.ts';
 import { metadata } from '../../../../src/protocols/kafka/calls/metadata.ts';

@@ -4,7 +4,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { isFaultCode } from '../../../../src/model/faults.ts';
 import { FIELDS_BYTES_MAX, FRAME_BYTES_BEFORE_HELLO_MAX, FRAME_BYTES_MAX } from '../../../../src/model/limits.ts';
-import { TOPIC_DEFAULTS } from '../../../../src/model/topic.ts';
+import { TOPIC_DEFAULTS } from '../../../../src/model/topics/topic.ts';
 import { calls } from '../../../../src/protocols/native/calls.ts';
 import { decodeResponse, encodeHello, encodeRequest } from '../../../../src/protocols/native/codec.ts';
 import { HEADER_BYTES, measure, openFrame } from '../../../../src/protocols/native/frame.ts';

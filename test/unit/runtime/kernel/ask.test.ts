@@ -4,8 +4,8 @@ import test from 'ava';
 import type { Address, Context, Message } from '../../../../runtime/actor.ts';
 import type { Answer, Continuation, Numbered, Refused } from '../../../../runtime/ask.ts';
 import { IDLE_WATCH_BYTES } from '../../../../runtime/kernel/asks.ts';
+import { HeapBudget } from '../../../../src/model/budgets/heap-account.ts';
 import { fault } from '../../../../src/model/faults.ts';
-import { HeapBudget } from '../../../../src/model/heap-account.ts';
 import { address, kind, World } from '../../../support/runtime/kernel/kernel-world.ts';
 
 type Request = Message & Numbered;

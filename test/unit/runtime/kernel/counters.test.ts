@@ -8,7 +8,7 @@ import {
   kernelCounters,
   ShardCounters,
 } from '../../../../runtime/kernel/counters.ts';
-import { AssertionError } from '../../../../src/model/assert.ts';
+import { AssertionError } from '../../../../src/base/assert.ts';
 
 /** More than fit in one cache line. */
 const definitions = [...kernelCounters, ...nodeCounters];

@@ -6,7 +6,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { crcInArenas, FOLDED_BYTES_MIN } from '../../../../runtime/memory/arena-crc.ts';
 import { createArena } from '../../../../runtime/memory/arena-memory.ts';
-import type { Crc32c } from '../../../../src/model/crc.ts';
+import type { Crc32c } from '../../../../src/base/crc.ts';
 import { BLOCK_BYTES, KIB, MIB } from '../../../../src/model/limits.ts';
 import { sized } from '../../../support/long.ts';
 

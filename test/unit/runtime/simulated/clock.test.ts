@@ -4,7 +4,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import type { TimerHandle } from '../../../../runtime/ports.ts';
 import { HostClock, SimulatedClock } from '../../../../runtime/simulated/clock.ts';
-import { AssertionError } from '../../../../src/model/assert.ts';
+import { AssertionError } from '../../../../src/base/assert.ts';
 
 test('runs callbacks at their due time, only when advanced', (t) => {
   const clock = new SimulatedClock();

@@ -4,7 +4,7 @@ import type { DiskEntry, DiskError, DiskFile, DiskSpace, Done, DoneWith } from '
 import { SimulatedClock } from '../../../../runtime/simulated/clock.ts';
 import { SimulatedDisk, type SimulatedDiskOptions } from '../../../../runtime/simulated/disk.ts';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
-import { AssertionError } from '../../../../src/model/assert.ts';
+import { AssertionError } from '../../../../src/base/assert.ts';
 
 /** Makes disk calls synchronous by advancing the clock until they complete. */
 class Bench {

@@ -1,7 +1,7 @@
 /** The check of the application's own rule in a chaos run, in a real shell. */
 import { chaosHtml } from '../../../../src/cli/chaos-html.ts';
 import { chaosText } from '../../../../src/cli/chaos-report.ts';
-import type { ChaosOptions } from '../../../../src/model/chaos.ts';
+import type { ChaosOptions } from '../../../../src/model/operations/chaos.ts';
 import { History } from '../../../../src/testing/chaos/history.ts';
 import { TemplateMessages } from '../../../../src/testing/chaos/messages/messages.ts';
 import { withDefaults } from '../../../../src/testing/chaos/options.ts';

@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { chaosHtml } from '../../../../src/cli/chaos-html.ts';
-import type { ChaosOptions } from '../../../../src/model/chaos.ts';
-import type { Recipient, TraceState } from '../../../../src/model/trace.ts';
+import type { ChaosOptions } from '../../../../src/model/operations/chaos.ts';
+import type { Recipient, TraceState } from '../../../../src/model/queues/trace.ts';
 import { History } from '../../../../src/testing/chaos/history.ts';
 import { TemplateMessages } from '../../../../src/testing/chaos/messages/messages.ts';
 import { withDefaults } from '../../../../src/testing/chaos/options.ts';

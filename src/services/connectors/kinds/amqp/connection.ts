@@ -4,9 +4,9 @@
  */
 import type { Duplex } from 'node:stream';
 import type { ChannelModel, ConfirmChannel, Message } from 'amqplib';
-import type { RecordHeader } from '../../../../model/record.ts';
 import { writeProperties } from '../../../../protocols/amqp/properties.ts';
 import { Writer } from '../../../../protocols/amqp/wire.ts';
+import type { RecordHeader } from '../../../../records/record.ts';
 import { type Parser, text } from '../../../../settings/parsers.ts';
 import { Refusal } from '../../kind.ts';
 import { Disconnection } from '../brokers/forwarder.ts';

@@ -1,10 +1,10 @@
 /** Publishes records to a queue or an exchange of another AMQP broker. The offset passes a record once it is confirmed. */
 import { isUtf8 } from 'node:buffer';
 import type { Message } from 'amqplib';
-import { headerText, PROPERTY, textHeader } from '../../../../model/properties.ts';
-import type { RecordHeader } from '../../../../model/record.ts';
 import { HEADER, RESERVED, readProperties, withExpiration } from '../../../../protocols/amqp/properties.ts';
 import { Reader } from '../../../../protocols/amqp/wire.ts';
+import { headerText, PROPERTY, textHeader } from '../../../../records/properties.ts';
+import type { RecordHeader } from '../../../../records/record.ts';
 import { boolean } from '../../../../settings/parsers.ts';
 import {
   type ConnectorContext,

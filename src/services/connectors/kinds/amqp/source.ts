@@ -1,11 +1,11 @@
 /** Consumes a queue of another AMQP broker, and acknowledges each message once it is committed here. */
 import type { Message } from 'amqplib';
 import { VHOST_TOPIC_MARK } from '../../../../model/amqp/mapping.ts';
-import { headerNumber, PROPERTY, textHeader } from '../../../../model/properties.ts';
-import type { RecordHeader } from '../../../../model/record.ts';
 import { reasonOf } from '../../../../protocols/amqp/errors.ts';
 import { HEADER, readProperties } from '../../../../protocols/amqp/properties.ts';
 import { Reader } from '../../../../protocols/amqp/wire.ts';
+import { headerNumber, PROPERTY, textHeader } from '../../../../records/properties.ts';
+import type { RecordHeader } from '../../../../records/record.ts';
 import { integer } from '../../../../settings/parsers.ts';
 import {
   defineSource,

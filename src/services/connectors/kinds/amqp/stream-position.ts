@@ -5,7 +5,7 @@
 
 import { createHash } from 'node:crypto';
 import type { Message } from 'amqplib';
-import { STREAM_POSITION } from '../../../../model/plugins.ts';
+import { STREAM_POSITION } from '../../../../model/components/plugins.ts';
 import type { SourceContext } from '../../kind.ts';
 import type { Lifetime } from '../brokers/lifetime.ts';
 

@@ -1,7 +1,8 @@
 /** A message reaches another broker with all its headers or not at all, except for those in `dropHeaders`. */
-import { headerBytes, headerNumber, PROPERTY } from '../../../../model/properties.ts';
-import type { RecordHeader } from '../../../../model/record.ts';
-import { quoteShort } from '../../../../model/text.ts';
+
+import { quoteShort } from '../../../../base/text.ts';
+import { headerBytes, headerNumber, PROPERTY } from '../../../../records/properties.ts';
+import type { RecordHeader } from '../../../../records/record.ts';
 import { optional, Refusal } from '../../kind.ts';
 
 type Headers = readonly RecordHeader[];

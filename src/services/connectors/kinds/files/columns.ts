@@ -1,6 +1,6 @@
 /** Parquet columns: their schema elements, and the checked conversion of decoded values. Every column is nullable. */
 import type { SchemaElement } from 'hyparquet-writer';
-import { Decimal, type Decoded, type Members } from '../../../../model/values/cursor.ts';
+import { Decimal, type Decoded, type Members } from '../../../../records/values/cursor.ts';
 import { Refusal } from '../../kind.ts';
 
 /** The members of a row that no column takes, by their path. */

@@ -1,6 +1,6 @@
 /** A record's key, headers and bytes as text, for files and HTTP. */
 import { isUtf8 } from 'node:buffer';
-import { appendTo } from '../../../../model/collections.ts';
+import { appendTo } from '../../../../base/collections.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
 
 /** Returns the text, or else the bytes in base64. */

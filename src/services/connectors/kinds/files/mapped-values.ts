@@ -1,6 +1,6 @@
 /** Turns a result of `map` back into the decoded form of its schema types, which Parquet's columns take. */
-import { Decimal, type Decoded } from '../../../../model/values/cursor.ts';
-import type { Layout, LayoutType } from '../../../../model/values/layout.ts';
+import { Decimal, type Decoded } from '../../../../records/values/cursor.ts';
+import type { Layout, LayoutType } from '../../../../records/values/layout.ts';
 import { replaceInexact } from '../../map/numbers.ts';
 
 /** @param scale that of a decimal column. */

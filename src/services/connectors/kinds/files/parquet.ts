@@ -1,10 +1,10 @@
 /** Parquet files. A value's fields are the columns, followed by some that describe the record. */
 import { ByteWriter, ParquetWriter } from 'hyparquet-writer';
-import { Cursor, type Decoded, EVERYTHING, Unreadable } from '../../../../model/values/cursor.ts';
-import { FRAME_BYTES, type Layout, schemaIdOf } from '../../../../model/values/layout.ts';
-import { readMessageType } from '../../../../model/values/protobuf-value.ts';
-import { readValue } from '../../../../model/values/read-value.ts';
 import type { ValueSchema } from '../../../../plugins/index.ts';
+import { Cursor, type Decoded, EVERYTHING, Unreadable } from '../../../../records/values/cursor.ts';
+import { FRAME_BYTES, type Layout, schemaIdOf } from '../../../../records/values/layout.ts';
+import { readMessageType } from '../../../../records/values/protobuf-value.ts';
+import { readValue } from '../../../../records/values/read-value.ts';
 import { linkJsonSchema } from '../../../../schemas/formats/json-schema.ts';
 import { layoutOfSource } from '../../../../schemas/layouts.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';

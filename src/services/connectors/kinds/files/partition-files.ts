@@ -6,7 +6,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
-import { FRAME_BYTES, schemaIdOf } from '../../../../model/values/layout.ts';
+import { FRAME_BYTES, schemaIdOf } from '../../../../records/values/layout.ts';
 import { type ObjectStore, StoreError } from '../../../remote/stores/store.ts';
 import {
   type ConnectorRecord,

@@ -1,6 +1,6 @@
 /** Chooses Parquet columns for a registered schema. What Parquet cannot express, such as recursion, becomes JSON text. */
-import type { Decoded } from '../../../../model/values/cursor.ts';
-import type { Layout, LayoutType, ScalarType } from '../../../../model/values/layout.ts';
+import type { Decoded } from '../../../../records/values/cursor.ts';
+import type { Layout, LayoutType, ScalarType } from '../../../../records/values/layout.ts';
 import type { Keywords, Node } from '../../../../schemas/formats/json-schema.ts';
 import {
   COLUMNS,

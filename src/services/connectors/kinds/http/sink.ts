@@ -1,8 +1,8 @@
 /** Sends records to a web server, at least once. */
 
-import { isRecord } from '../../../../model/json.ts';
+import { isRecord } from '../../../../base/json.ts';
+import { stringOfInput } from '../../../../base/text.ts';
 import { KIB, MIB } from '../../../../model/limits.ts';
-import { stringOfInput } from '../../../../model/text.ts';
 import {
   boolean,
   bytes,

@@ -1,10 +1,9 @@
 /** The outgoing half of an MQTT bridge. The local topic is its buffer while the other broker is away. */
 
 import type { IClientPublishOptions } from 'mqtt';
+import { utf8Bytes } from '../../../../base/text.ts';
 import { DEFAULT_TOPIC_MARK, isPrefix, RETAINED_TOPIC_MARK } from '../../../../model/mqtt/mapping.ts';
 import { isTopicName } from '../../../../model/mqtt/topics.ts';
-import { headerText } from '../../../../model/properties.ts';
-import { utf8Bytes } from '../../../../model/text.ts';
 import { type Properties, type Qos, STRING_BYTES_MAX } from '../../../../protocols/mqtt/packets.ts';
 import {
   expiryOf,
@@ -15,6 +14,7 @@ import {
   qosOf,
   RESERVED,
 } from '../../../../protocols/mqtt/records.ts';
+import { headerText } from '../../../../records/properties.ts';
 import { integer } from '../../../../settings/parsers.ts';
 import {
   type ConnectorContext,

@@ -1,12 +1,12 @@
 /** Decides what becomes of each row of one round: records, a dead letter, or nothing yet. */
 import { isUtf8 } from 'node:buffer';
+import { isJson } from '../../../../base/json.ts';
 import { CallboardError } from '../../../../client/errors.ts';
 import type { ReceivedMessage } from '../../../../client/received-message.ts';
+import { matchesTopic } from '../../../../model/components/plugins.ts';
 import type { Fault } from '../../../../model/faults.ts';
-import { isJson } from '../../../../model/json.ts';
 import { MIB } from '../../../../model/limits.ts';
 import { contentBytes } from '../../../../model/message.ts';
-import { matchesTopic } from '../../../../model/plugins.ts';
 import { type Draft, draftOf, type Output } from '../../../../plugins/worker/publisher.ts';
 import type { SourceContext } from '../../kind.ts';
 import { noticeOf } from '../../notice.ts';

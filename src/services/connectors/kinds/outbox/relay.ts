@@ -4,9 +4,9 @@
  * No position outlives a run, so nothing can make a row look delivered while it is in the table.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { matchesTopic } from '../../../../model/components/plugins.ts';
 import { MIB } from '../../../../model/limits.ts';
-import { matchesTopic } from '../../../../model/plugins.ts';
-import { checkName } from '../../../../model/topic.ts';
+import { checkName } from '../../../../model/topics/topic.ts';
 import type { SourceContext } from '../../kind.ts';
 import { Lifetime } from '../brokers/lifetime.ts';
 import { Plan } from './plan.ts';

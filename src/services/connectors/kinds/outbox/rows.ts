@@ -1,14 +1,14 @@
 /** Turns a row of an outbox into a message. */
 import { isUtf8 } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
+import { quoteShort } from '../../../../base/text.ts';
 import { jobMessage } from '../../../../client/jobs/record.ts';
 import { ReceivedMessage } from '../../../../client/received-message.ts';
-import { isJobId, JOB, JOB_ID_CHARS_MAX } from '../../../../model/job.ts';
-import { OUTBOX_ID_HEADER, OUTBOX_ROW_BYTES_MAX } from '../../../../model/outbox.ts';
-import { PROPERTY } from '../../../../model/properties.ts';
-import { quoteShort } from '../../../../model/text.ts';
-import { checkName } from '../../../../model/topic.ts';
+import { OUTBOX_ID_HEADER, OUTBOX_ROW_BYTES_MAX } from '../../../../model/components/outbox.ts';
+import { isJobId, JOB, JOB_ID_CHARS_MAX } from '../../../../model/queues/job.ts';
+import { checkName } from '../../../../model/topics/topic.ts';
 import { showTime } from '../../../../model/units.ts';
+import { PROPERTY } from '../../../../records/properties.ts';
 import { Refusal } from '../../kind.ts';
 import type { Row } from './tables.ts';
 

@@ -1,7 +1,13 @@
 /** Delivers the rows that applications insert into a PostgreSQL table as messages and jobs, exactly once. */
+
+import {
+  OUTBOX_TABLE,
+  OUTBOX_TABLE_HELP,
+  type OutboxTables,
+  outboxTablesOf,
+} from '../../../../model/components/outbox.ts';
+import { matchesTopic } from '../../../../model/components/plugins.ts';
 import { writeRefusal } from '../../../../model/mirror/link.ts';
-import { OUTBOX_TABLE, OUTBOX_TABLE_HELP, type OutboxTables, outboxTablesOf } from '../../../../model/outbox.ts';
-import { matchesTopic } from '../../../../model/plugins.ts';
 import { type Parser, time } from '../../../../settings/parsers.ts';
 import { defineSource, optional, required, topicName } from '../../kind.ts';
 import { Connections } from '../postgres/connections.ts';

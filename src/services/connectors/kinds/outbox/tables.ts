@@ -5,8 +5,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import type { ClientBase, QueryResult, QueryResultRow } from 'pg';
+import { OUTBOX_ROW_BYTES_MAX, type OutboxTables } from '../../../../model/components/outbox.ts';
 import { MIB } from '../../../../model/limits.ts';
-import { OUTBOX_ROW_BYTES_MAX, type OutboxTables } from '../../../../model/outbox.ts';
 import type { Connections } from '../postgres/connections.ts';
 
 const ROUND_ROWS_MAX = 4_000;

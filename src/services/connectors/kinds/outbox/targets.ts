@@ -4,9 +4,22 @@
  */
 import { randomUUID } from 'node:crypto';
 import { queueCoordinatorAddress } from '../../../../../actors/queue-coordinator/contract.ts';
+import { groupBy } from '../../../../base/collections.ts';
 import { crc32c } from '../../../../client/checksum.ts';
 import { CallboardError } from '../../../../client/errors.ts';
 import type { ReceivedMessage } from '../../../../client/received-message.ts';
+import type { Offset, PartitionId, ProducerEpoch, Timestamp } from '../../../../model/ids.ts';
+import { MIB } from '../../../../model/limits.ts';
+import type { MetadataDocument } from '../../../../model/metadata/documents.ts';
+import { writeRefusal } from '../../../../model/mirror/link.ts';
+import { JOBS_PER_REQUEST_MAX } from '../../../../model/queues/job.ts';
+import { QUEUE_DOCUMENTS, type QueueDefinition } from '../../../../model/queues/named-queue.ts';
+import { coordinatorOfScope } from '../../../../model/queues/queue.ts';
+import type { Topic } from '../../../../model/topics/topic.ts';
+import { type Broker, faultOf } from '../../../../plugins/broker.ts';
+import { JOB_SETUP } from '../../../../plugins/job-setup.ts';
+import type { Output } from '../../../../plugins/worker/publisher.ts';
+import { buildBatch, committedMessages, runsOf, toBuffer } from '../../../../plugins/worker/records.ts';
 import {
   BATCH_HEADER_BYTES,
   type BatchProducer,
@@ -16,22 +29,9 @@ import {
   readProducerId,
   SEQUENCE_MAX,
   stampProducer,
-} from '../../../../model/batch.ts';
-import { checkBatch } from '../../../../model/batch-check.ts';
-import { stampTime } from '../../../../model/batch-policy.ts';
-import { groupBy } from '../../../../model/collections.ts';
-import type { Offset, PartitionId, ProducerEpoch, Timestamp } from '../../../../model/ids.ts';
-import { JOBS_PER_REQUEST_MAX } from '../../../../model/job.ts';
-import { MIB } from '../../../../model/limits.ts';
-import type { MetadataDocument } from '../../../../model/metadata/documents.ts';
-import { writeRefusal } from '../../../../model/mirror/link.ts';
-import { QUEUE_DOCUMENTS, type QueueDefinition } from '../../../../model/named-queue.ts';
-import { coordinatorOfScope } from '../../../../model/queue.ts';
-import type { Topic } from '../../../../model/topic.ts';
-import { type Broker, faultOf } from '../../../../plugins/broker.ts';
-import { JOB_SETUP } from '../../../../plugins/job-setup.ts';
-import type { Output } from '../../../../plugins/worker/publisher.ts';
-import { buildBatch, committedMessages, runsOf, toBuffer } from '../../../../plugins/worker/records.ts';
+} from '../../../../records/batch.ts';
+import { checkBatch } from '../../../../records/batch-check.ts';
+import { stampTime } from '../../../../records/batch-policy.ts';
 import type { SourceContext } from '../../kind.ts';
 import type { Batch, Tables } from './tables.ts';
 

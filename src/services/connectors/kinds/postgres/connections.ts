@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import type { ConnectionOptions, SecureVersion } from 'node:tls';
 import type { ClientBase, Pool, PoolClient, PoolConfig } from 'pg';
-import { formatHostPort } from '../../../../model/host-port.ts';
+import { formatHostPort } from '../../../../base/host-port.ts';
 import { readPem } from '../connection-options.ts';
 import { guardLogin } from './login.ts';
 import { type Attempt, TLS_FILES, targetOf, type UrlParameters, verifiesServer } from './url.ts';

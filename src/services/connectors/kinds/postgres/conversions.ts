@@ -2,8 +2,8 @@
  * Rewrites a field's JSON into what PostgreSQL reads as the same value, and refuses a value that its column would
  * silently change. A value that is simply invalid is left for PostgreSQL to refuse.
  */
-import { isJson } from '../../../../model/json.ts';
-import { quoteShort } from '../../../../model/text.ts';
+import { isJson } from '../../../../base/json.ts';
+import { quoteShort } from '../../../../base/text.ts';
 import { Refusal } from '../../kind.ts';
 import { jsonOf, membersOf, partsOf, textOf } from './json-text.ts';
 import { decimalOf, exceedsFloat, exceedsScale, withoutExponent } from './numbers.ts';

@@ -1,5 +1,5 @@
 /** Reads Debezium's change events. */
-import { quoteShort } from '../../../../model/text.ts';
+import { quoteShort } from '../../../../base/text.ts';
 import { Refusal } from '../../kind.ts';
 import { type Members, membersOf, textOf } from './json-text.ts';
 import { type Fields, fieldTypeOf } from './source-types.ts';

@@ -1,7 +1,7 @@
 /** Checks records against a table, and turns them into rows. */
-import { isJson } from '../../../../model/json.ts';
-import { quoteShort } from '../../../../model/text.ts';
-import type { Layout } from '../../../../model/values/layout.ts';
+import { isJson } from '../../../../base/json.ts';
+import { quoteShort } from '../../../../base/text.ts';
+import type { Layout } from '../../../../records/values/layout.ts';
 import { type ConnectorRecord, Refusal } from '../../kind.ts';
 import { type ConversionOptions, Converter } from './conversions.ts';
 import { changeEventOf, mayBeFiller, removeUnchanged } from './debezium.ts';

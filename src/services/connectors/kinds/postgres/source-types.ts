@@ -1,5 +1,5 @@
 /** What a value's schema says beyond its JSON: that a number is a date, or that bytes are a decimal. */
-import type { Layout } from '../../../../model/values/layout.ts';
+import type { Layout } from '../../../../records/values/layout.ts';
 import type { Members } from './json-text.ts';
 
 /** An array has the type of its items. */

@@ -2,7 +2,7 @@
  * Groups rows into statements. Rows of different keys may change places. If a constraint objects to that, the writer
  * halves the batch, which restores the order, so only a message that fails in its own place becomes a dead letter.
  */
-import { groupBy } from '../../../../model/collections.ts';
+import { groupBy } from '../../../../base/collections.ts';
 import { jsonOf, membersOf } from './json-text.ts';
 import { type Row, type Shape, shapeOf } from './rows.ts';
 import type { Column, Table } from './table.ts';

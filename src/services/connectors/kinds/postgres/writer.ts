@@ -1,7 +1,7 @@
 /** Writes one partition to PostgreSQL exactly once: each transaction has the rows and the partition's progress. */
 import { createHash } from 'node:crypto';
 import type { ClientBase, DatabaseError, QueryResult } from 'pg';
-import { namesOfConnector } from '../../../../model/connectors.ts';
+import { namesOfConnector } from '../../../../model/components/connectors.ts';
 import {
   type ConnectorContext,
   type ConnectorRecord,

@@ -2,8 +2,8 @@
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { CompactionLock } from '../../../../../actors/partition/maintenance/compaction-lock.ts';
-import { BatchBuilder } from '../../../../../src/model/batch-builder.ts';
 import { KIB } from '../../../../../src/model/limits.ts';
+import { BatchBuilder } from '../../../../../src/records/batch-builder.ts';
 import { StorageWorld } from '../../../../support/storage-world.ts';
 
 const P = 64;

@@ -3,9 +3,9 @@ import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
 import { decodeManifest, encodeManifest } from '../../../../../src/core/log/format/manifest.ts';
 import { manifestPath } from '../../../../../src/core/log/format/paths.ts';
-import { stampProducer } from '../../../../../src/model/batch.ts';
 import { id } from '../../../../../src/model/ids.ts';
 import { KIB } from '../../../../../src/model/limits.ts';
+import { stampProducer } from '../../../../../src/records/batch.ts';
 import { datedBatch } from '../../../../support/batches.ts';
 import { StorageWorld } from '../../../../support/storage-world.ts';
 

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { id, type Offset } from '../../../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../../../src/model/limits.ts';
-import type { TopicSettings } from '../../../../../src/model/topic.ts';
+import type { TopicSettings } from '../../../../../src/model/topics/topic.ts';
 import { batch, StorageWorld } from '../../../../support/storage-world.ts';
 
 const P = 64;

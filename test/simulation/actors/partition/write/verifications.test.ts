@@ -1,11 +1,11 @@
 /** Transaction verifications that overlap with those of a fenced producer, or with pending appends. */
 import { crc32c } from '@node-rs/crc32';
 import test from 'ava';
+import { writeInt16, writeInt32 } from '../../../../../src/base/bytes.ts';
 import type { Writer } from '../../../../../src/core/transaction/decide.ts';
 import { transactionsOf } from '../../../../../src/core/transaction/hash.ts';
-import { TRANSACTIONAL_FLAG } from '../../../../../src/model/batch.ts';
-import { writeInt16, writeInt32 } from '../../../../../src/model/bytes.ts';
 import { id, type ProducerEpoch, type ProducerId } from '../../../../../src/model/ids.ts';
+import { TRANSACTIONAL_FLAG } from '../../../../../src/records/batch.ts';
 import { GroupWorld } from '../../../../support/actors/coordinator/group-world.ts';
 import { batch, StorageWorld } from '../../../../support/storage-world.ts';
 

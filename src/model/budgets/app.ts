@@ -1,0 +1,142 @@
+/**
+ * Apps. An app is a user, rules, a quota and a virtual host with one name. Only its limits on partitions and stored
+ * bytes are state of its own, and they apply to the topics with its prefix, whichever user writes to them.
+ */
+
+import { type Fault, fault } from '../faults.ts';
+import { type Documents, parsedDocument } from '../metadata/documents.ts';
+import { resultsTopicOf } from '../queues/job.ts';
+import {
+  deadLetterTopicOf,
+  ROCKETMQ_DEAD_LETTER_PREFIX,
+  ROCKETMQ_RETRY_PREFIX,
+  retryTopicOf,
+} from '../queues/named-queue.ts';
+import { showBytes } from '../units.ts';
+
+export const APP_DOCUMENTS = 'apps';
+export const appKey = (name: string): string => `app/${name}`;
+
+/** Without a dot, no app's prefix contains another's. Every protocol accepts these characters without escapes. */
+export const isAppName = (name: string): boolean => /^[a-z][a-z0-9-]{0,62}$/.test(name);
+export const APP_NAME_RULE = 'must have 1 to 63 lower-case letters, digits and hyphens, and start with a letter';
+
+/** Null is unlimited. Rates are in bytes per second. */
+export interface AppLimits {
+  readonly partitionsMax: number | null;
+  readonly storedBytesMax: number | null;
+  readonly produceRate: number | null;
+  readonly fetchRate: number | null;
+  readonly requestPercentage: number | null;
+}
+
+export const APP_DEFAULTS: AppLimits = {
+  partitionsMax: null,
+  storedBytesMax: null,
+  produceRate: 10 * 2 ** 20,
+  fetchRate: 50 * 2 ** 20,
+  requestPercentage: null,
+};
+export const APP_LIMITS = Object.keys(APP_DEFAULTS) as readonly (keyof AppLimits)[];
+export const countsBytes = (limit: keyof AppLimits): boolean => /Bytes|Rate/.test(limit);
+
+export function showLimit(limit: keyof AppLimits, value: number | null): string | number {
+  if (value === null) return 'none';
+  return countsBytes(limit) && value % 1_024 === 0 ? showBytes(value) : value;
+}
+
+export const GRANTS = ['produce', 'consume'] as const;
+export type Grant = (typeof GRANTS)[number];
+
+/** Part of the storage format. */
+export interface AppRecord extends Pick<AppLimits, 'partitionsMax' | 'storedBytesMax'> {
+  readonly name: string;
+  readonly state: 'ready' | 'incomplete' | 'deleting';
+  readonly vhostTopic: string;
+  /** While it is incomplete: no client has its secrets yet, so the next attempt replaces them. */
+  readonly needsSecrets?: boolean;
+  /** While it is incomplete: identifies the latest attempt to create it. */
+  readonly attempt?: string;
+}
+
+export interface App {
+  readonly name: string;
+  readonly state: AppRecord['state'];
+  readonly limits: AppLimits;
+  /** Topics outside its prefix. A final `*` makes a prefix. */
+  readonly grants: Readonly<Record<Grant, readonly string[]>>;
+  /** Unless it is `complete`, the bytes are a lower bound. */
+  readonly usage: Readonly<Record<'topics' | 'partitions' | 'storedBytes', number>> & { readonly complete: boolean };
+  /** Whether new messages are refused. */
+  readonly full: boolean;
+  /** Whether its user is banned. */
+  readonly banned: boolean;
+  /** The group of the identity provider whose members have the app's rights, and may manage its grants and secrets. */
+  readonly team: string | null;
+  /** During a rotation: when the previous secrets stop working, in Unix ms. */
+  readonly previousSecretsUntil?: number;
+}
+
+/** One of an app's topics, with the bytes that count against the app's limit. */
+export interface AppContent {
+  readonly topic: string;
+  readonly partitions: number;
+  readonly bytes: number;
+  /** The part of the bytes in delayed and undecided transactional messages, which are not in the topic yet. */
+  readonly scheduledBytes: number;
+  /** The part in retained MQTT messages, and in the copies that queues have made of waiting messages. */
+  readonly copiedBytes: number;
+}
+
+export interface AppDetails extends App {
+  readonly topics: readonly string[];
+  /** Largest first. */
+  readonly contents: readonly AppContent[];
+  readonly connections: readonly { readonly protocol: string; readonly settings: Readonly<Record<string, string>> }[];
+}
+
+export interface AppSecrets {
+  readonly password?: string;
+  readonly signingKey?: string;
+}
+
+const GROUP_TOPIC_PREFIXES = [ROCKETMQ_RETRY_PREFIX, ROCKETMQ_DEAD_LETTER_PREFIX];
+const OUTCOME_SUFFIXES = [retryTopicOf(''), deadLetterTopicOf(''), resultsTopicOf('')];
+
+export const topicPrefixesOf = (app: string): string[] => ['', ...GROUP_TOPIC_PREFIXES].map((one) => `${one}${app}.`);
+export const mqttTopicOf = (app: string): string => `${app}.mqtt`;
+
+/** Consumers write to such a topic in order to finish a message, so it has a reserve beyond the app's limits. */
+export const isOutcomeTopic = (topic: string): boolean =>
+  GROUP_TOPIC_PREFIXES.some((prefix) => topic.startsWith(prefix)) ||
+  OUTCOME_SUFFIXES.some((suffix) => topic.endsWith(suffix));
+
+/** Such as `shop.dlq`: a queue or group that is named like the app would keep its messages there. */
+export const isNamedAfterApp = (topic: string): boolean =>
+  OUTCOME_SUFFIXES.includes(topic.slice(appNameOf(topic).length));
+
+export const takenByApp = (app: string): Fault => ({
+  ...fault(
+    'INVALID_NAME',
+    `a queue or group cannot be named ${app}, because its retries, dead letters and results would belong to the app ${app}`,
+  ),
+  hint: 'Choose another name.',
+});
+
+export const readAppDocument = <T>(documents: Documents, key: string): T | undefined =>
+  parsedDocument(documents.get(APP_DOCUMENTS, key));
+
+export const findApp = (documents: Documents, name: string): AppRecord | undefined =>
+  readAppDocument(documents, appKey(name));
+
+/** The app that has the topic's prefix, if there is one of this name. */
+export function appNameOf(topic: string): string {
+  const start = GROUP_TOPIC_PREFIXES.find((prefix) => topic.startsWith(prefix))?.length ?? 0;
+  return topic.slice(start, Math.max(start, topic.indexOf('.', start)));
+}
+
+export function appOfTopic(documents: Documents, topic: string): AppRecord | undefined {
+  if (documents.version(APP_DOCUMENTS) === 0) return undefined;
+  const byVhost = findApp(documents, topic.slice(topic.lastIndexOf('.') + 1));
+  return byVhost?.vhostTopic === topic ? byVhost : findApp(documents, appNameOf(topic));
+}
