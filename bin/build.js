@@ -31,10 +31,7 @@ cpSync(join(root, 'src', 'portal', 'dist'), join(dist, 'src', 'portal', 'dist'),
 execFileSync(process.execPath, [join(__dirname, 'tools', 'manual', 'run.js'), join(dist, 'manual')], {
   stdio: 'inherit',
 });
-cpSync(
-  join(root, 'src', 'services', 'admin', 'responses.json'),
-  join(dist, 'src', 'services', 'admin', 'responses.json'),
-);
+cpSync(join(root, 'src', 'admin', 'responses.json'), join(dist, 'src', 'admin', 'responses.json'));
 
 /** These are bundled together, so that they share one copy of each class. */
 const bundled = ['src/client/index', 'src/plugins/index', 'src/testing/index'];

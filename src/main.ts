@@ -10,7 +10,7 @@ import { VERSION } from './version.ts';
 async function checkedSettings({ settings, config }: StartFlags, isStart = false): Promise<Resolved> {
   const resolved = await loadSettings(settings, process.env, config);
   if (resolved.settings.connectors === '') return resolved;
-  const { preventsStart, readConnectors } = await import('./services/connectors/host/definitions.ts');
+  const { preventsStart, readConnectors } = await import('./connectors/host/definitions.ts');
   const { problems } = await readConnectors(resolved.settings, resolved.connectorFile);
   if (isStart ? preventsStart(problems, resolved.settings) : problems.length > 0) throw new ConfigError(problems);
   return resolved;

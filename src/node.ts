@@ -31,6 +31,7 @@ import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
 import { heapFlags } from '../runtime/threads/thread.ts';
+import type { AdminHost } from './admin/broker.ts';
 import { parseHostPort } from './base/host-port.ts';
 import type { RunningNode } from './cli/index.ts';
 import { partitionFolder } from './core/log/format/paths.ts';
@@ -48,13 +49,12 @@ import { recordCacheId } from './node/record-cache.ts';
 import { keepReserves, releaseReserveIfFull } from './node/reserves.ts';
 import { UseSaver } from './node/save-uses.ts';
 import { keepTime } from './node/saved-time.ts';
+import { NodeSecurity } from './node/security/node-security.ts';
+import { checkTransports } from './node/security/transports.ts';
 import type { ShardPlan } from './node/shard.ts';
 import { VolumeWatch } from './node/volume-watch.ts';
 import type { CreateConnectors } from './plugins/host/host.ts';
 import { PluginService } from './plugins/service.ts';
-import type { AdminHost } from './services/admin/broker.ts';
-import { NodeSecurity } from './services/security/node-security.ts';
-import { checkTransports } from './services/security/transports.ts';
 import { hasEncryptionKeys, tlsOf } from './settings/auth.ts';
 import { clusterTlsOf, isClustered } from './settings/cluster.ts';
 import { resolveSettings, thisMachine } from './settings/config.ts';
@@ -195,7 +195,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
     failed,
   });
   const createConnectors: CreateConnectors = async (pluginList, services) => {
-    const { ConnectorHost } = await import('./services/connectors/host/connector-host.ts');
+    const { ConnectorHost } = await import('./connectors/host/connector-host.ts');
     return new ConnectorHost(settings, options.connectorFile, pluginList, services);
   };
   const plugins = new PluginService(settings, system, logger, createConnectors, options.connectorFile);
@@ -323,7 +323,7 @@ async function runIn(
   };
   const host = adminHostOf({ ...plan, settings: live.view((current) => ({ ...current })) }, system, security, logger);
   const remote = plan.remoteChannel
-    ? await (await import('./services/remote/service.ts')).RemoteService.open(host, plan.remoteChannel)
+    ? await (await import('./node/remote/service.ts')).RemoteService.open(host, plan.remoteChannel)
     : undefined;
   const ending = new AbortController();
   if (tlsOf(settings) || clusterTlsOf(settings))

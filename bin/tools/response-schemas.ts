@@ -1,5 +1,5 @@
 /**
- * Writes src/services/admin/responses.json: a JSON Schema for the response of each admin API route, derived from the return
+ * Writes src/admin/responses.json: a JSON Schema for the response of each admin API route, derived from the return
  * type of its handler. Named types become components, and the comments of fields become descriptions.
  */
 import { execFileSync } from 'node:child_process';
@@ -16,12 +16,12 @@ import {
   TypeFlags,
   type TypeReference,
 } from 'typescript/sync';
-import type { Responses } from '../../src/services/admin/openapi.ts';
+import type { Responses } from '../../src/admin/openapi.ts';
 
 type Schema = Record<string, unknown>;
 
 const ROOT = join(import.meta.dirname, '..', '..');
-const ROUTE_FILES = /\/src\/services\/admin\/(app\.ts|routes\/.*)$/;
+const ROUTE_FILES = /\/src\/admin\/(app\.ts|routes\/.*)$/;
 const METHODS = ['get', 'post', 'put', 'patch', 'delete'];
 /** Spelled out, `Json` is a recursive union, for which openapi-typescript writes a type that does not compile. */
 const ANY_VALUE = ['Json', 'JsonText', 'Bytes'];
@@ -187,7 +187,7 @@ export function responseSchemas(): Responses {
 }
 
 if (import.meta.main) {
-  const file = join(ROOT, 'src/services/admin/responses.json');
+  const file = join(ROOT, 'src/admin/responses.json');
   writeFileSync(file, JSON.stringify(responseSchemas()));
   execFileSync(process.execPath, [join(ROOT, 'node_modules/@biomejs/biome/bin/biome'), 'format', '--write', file]);
 }

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { BACKUP_ID } from '../model/operations/backup.ts';
-import { openStore } from '../services/remote/stores/open.ts';
+import { openStore } from '../object-stores/open.ts';
 import {
   type Lifetime,
   nullIfMissing,
@@ -11,7 +11,7 @@ import {
   putVerified,
   type StoreEntry,
   StoreError,
-} from '../services/remote/stores/store.ts';
+} from '../object-stores/store.ts';
 import { ConfigError, resolveSettings, thisMachine } from '../settings/config.ts';
 import { type Cipher, cipherOf, PLAIN } from './cipher.ts';
 import { BackupDamaged, decodeManifest, encodeManifest, type Manifest, nameOf, type ObjectRef } from './manifest.ts';

@@ -5,7 +5,7 @@
  * server that is down. It is read again until `--timeout` ends. If the previous backup's manifest can then be read, the
  * store itself works, and the content is uploaded as `HASH.N`.
  */
-import { type StoreEntry, StoreError } from '../services/remote/stores/store.ts';
+import { type StoreEntry, StoreError } from '../object-stores/store.ts';
 import { BackupDamaged, type Manifest, nameOf, type ObjectRef, objectsOf } from './manifest.ts';
 import { isListed, type Target } from './target.ts';
 

@@ -1,13 +1,13 @@
 /** Connects the admin server to the node's actors, security service and native listener. */
 import type { Logger } from '../../runtime/ports.ts';
 import type { System } from '../../runtime/threads/system.ts';
+import type { AdminHost } from '../admin/broker.ts';
 import { connectableHost } from '../base/host-port.ts';
 import { HTTP_CLIENT_ID } from '../model/activity/use.ts';
 import { id } from '../model/ids.ts';
 import type { ListenerStatus } from '../model/listeners.ts';
-import type { AdminHost } from '../services/admin/broker.ts';
-import type { NodeSecurity } from '../services/security/node-security.ts';
 import { isClustered } from '../settings/cluster.ts';
+import type { NodeSecurity } from './security/node-security.ts';
 import type { ShardPlan } from './shard.ts';
 
 export function adminHostOf(

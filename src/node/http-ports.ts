@@ -1,14 +1,14 @@
 /** Opens a node's admin port, and that of RabbitMQ's management API. */
 
+import type { AdminHost } from '../admin/broker.ts';
+import { InSyncCheck } from '../admin/in-sync.ts';
+import { type Admin, type NodeView, startAdmin } from '../admin/server.ts';
+import { AdminServices } from '../admin/services.ts';
 import { type ListenerStatus, openListeners } from '../model/listeners.ts';
-import type { AdminHost } from '../services/admin/broker.ts';
-import { InSyncCheck } from '../services/admin/in-sync.ts';
-import { type Admin, type NodeView, startAdmin } from '../services/admin/server.ts';
-import { AdminServices } from '../services/admin/services.ts';
-import { proxyOf } from '../services/security/transports.ts';
 import { tlsOf } from '../settings/auth.ts';
 import { isClustered } from '../settings/cluster.ts';
 import type { Settings } from '../settings/settings.ts';
+import { proxyOf } from './security/transports.ts';
 
 export interface HttpPorts extends Admin {
   readonly managementPort: number | undefined;
@@ -25,7 +25,7 @@ function managementPortOf(settings: Settings, listeners: readonly ListenerStatus
 
 function inSyncCheckOf(host: AdminHost): (once: boolean) => Promise<string | null> {
   const check = new InSyncCheck(async () => {
-    const { Broker } = await import('../services/admin/broker.ts');
+    const { Broker } = await import('../admin/broker.ts');
     return new Broker(host).call({ call: 'describeCluster' });
   });
   return (once) => check.whyNot(once).catch((error: Error) => `the state of the replicas is unknown: ${error.message}`);

@@ -5,11 +5,11 @@
 
 import { setTimeout } from 'node:timers/promises';
 import { brokerNow } from '../../runtime/platform/broker-now.ts';
+import type { AdminHost } from '../admin/broker.ts';
 import { SINCE, USE_DOCUMENTS } from '../model/activity/use.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
-import type { AdminHost } from '../services/admin/broker.ts';
 
 const INTERVAL_MS = 10_000;
 const REQUEST_MS_MAX = 5_000;

@@ -15,6 +15,7 @@ import { ShardPlugins } from '../../actors/plugins/shard-plugins.ts';
 import { ShardTraffic } from '../../actors/requests/traffic.ts';
 import { crcInArenas } from '../../runtime/memory/arena-crc.ts';
 import { PORTS_CAN_BE_SHARED } from '../../runtime/net/listener.ts';
+import { compileCron } from '../../runtime/platform/cron.ts';
 import { processUsage } from '../../runtime/platform/process-usage.ts';
 import type { Compose } from '../../runtime/threads/shard-host.ts';
 import { decodeValue, encodeValue, fieldsCodec } from '../../runtime/transport/envelope.ts';
@@ -39,10 +40,6 @@ import { KIB } from '../model/limits.ts';
 import { type ListenerName, type ListenerStatus, openListeners, usesQuic } from '../model/listeners.ts';
 import { ShardMetadata } from '../model/metadata/shared-metadata.ts';
 import { hookReader } from '../plugins/hook-table.ts';
-import { compileCron } from '../services/cron.ts';
-import { remotePort } from '../services/remote/shard-port.ts';
-import { shardSecurity } from '../services/security/shard-security.ts';
-import { transportOf } from '../services/security/transports.ts';
 import { tlsOf } from '../settings/auth.ts';
 import { LiveSettings } from '../settings/live.ts';
 import { batchLimitOf, frameBudgetOf } from '../settings/memory.ts';
@@ -51,6 +48,9 @@ import { groupBoundsOf, type Settings, topicDefaults } from '../settings/setting
 import { LAZY_KINDS, type ShardInit } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { setUpProtocols } from './protocol-loaders.ts';
+import { remotePort } from './remote/shard-port.ts';
+import { shardSecurity } from './security/shard-security.ts';
+import { transportOf } from './security/transports.ts';
 
 /** Startup parameters that the main thread posts to every shard. */
 export interface ShardPlan {

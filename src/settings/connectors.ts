@@ -1,4 +1,4 @@
-/** The `connectors` setting. It holds the definitions as JSON; src/services/connectors checks them. */
+/** The `connectors` setting. It holds the definitions as JSON; src/connectors checks them. */
 import { isRecord, tryParseJson } from '../base/json.ts';
 import { type Parser, setting } from './parsers.ts';
 

@@ -1,11 +1,11 @@
 /** `callboard import rabbitmq`: takes over a definitions file. */
 
 import type { Command } from 'commander';
+import type { DefinitionsPlan, Note } from '../../admin/rabbitmq/import-plan.ts';
 import { nestsTooDeep } from '../../base/json.ts';
 import { parseJsonFile } from '../../base/json-file.ts';
 import { decodeText } from '../../base/text-file.ts';
 import { MIB } from '../../model/limits.ts';
-import type { DefinitionsPlan, Note } from '../../services/rabbitmq/import-plan.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
@@ -21,7 +21,7 @@ function readJson(path: string): unknown {
 }
 
 async function readPlan(path: string, vhost: string | undefined): Promise<DefinitionsPlan> {
-  const { planDefinitions } = await import('../../services/rabbitmq/import-plan.ts');
+  const { planDefinitions } = await import('../../admin/rabbitmq/import-plan.ts');
   try {
     return planDefinitions(readJson(path), vhost);
   } catch (error) {
@@ -58,8 +58,8 @@ export function rabbitmqImport(context: CommandContext): Command {
   return withTimeout(target).action(async (path: string) => {
     const { vhost, dryRun = false } = target.opts<{ vhost?: string; dryRun?: boolean }>();
     const plan = await readPlan(path, vhost);
-    const { applyDefinitions } = await import('../../services/rabbitmq/import.ts');
-    const { Management } = await import('../../services/rabbitmq/management.ts');
+    const { applyDefinitions } = await import('../../admin/rabbitmq/import.ts');
+    const { Management } = await import('../../admin/rabbitmq/management.ts');
     const { failures, notes: later } = dryRun
       ? { failures: [], notes: [] }
       : await withTimedClient(target, context, (client, limits) =>

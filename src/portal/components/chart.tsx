@@ -1,7 +1,7 @@
 /** A live line chart. Its legend shows the values under the pointer, or else the latest. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import UPlot from 'uplot';
-import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
+import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import { bytes, type Format } from '../format.ts';
 import { Card } from './layout.tsx';
 

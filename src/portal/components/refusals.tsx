@@ -1,10 +1,10 @@
 /** Who is being refused and why, as the Overview and the pages of a topic and of an app show it. */
 
+import type { MissingNode } from '../../admin/monitoring/reports.ts';
+import type { Refusals } from '../../admin/routes/refusals.ts';
 import { OTHER } from '../../model/activity/metrics.ts';
 import type { Refusal } from '../../model/activity/refusals.ts';
 import { sectionOfError } from '../../model/manual/error-sections.ts';
-import type { MissingNode } from '../../services/admin/monitoring/reports.ts';
-import type { Refusals } from '../../services/admin/routes/refusals.ts';
 import { path, useApi, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { age, compact, count, time } from '../format.ts';

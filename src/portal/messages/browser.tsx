@@ -1,6 +1,6 @@
 /** The message browser: seek, search, decode and download. */
 import { useState } from 'preact/hooks';
-import type { MessageJson } from '../../services/admin/messages/json.ts';
+import type { MessageJson } from '../../admin/messages/json.ts';
 import { path, withQuery } from '../api.ts';
 import { Select } from '../components/action.tsx';
 import { Card, Empty, Problem } from '../components/layout.tsx';

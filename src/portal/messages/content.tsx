@@ -1,8 +1,8 @@
 /** Shows and exports message content. It is untrusted, so it only ever becomes text. */
 
 import { useEffect, useState } from 'preact/hooks';
+import type { MessageJson } from '../../admin/messages/json.ts';
 import { isJson } from '../../base/json.ts';
-import type { MessageJson } from '../../services/admin/messages/json.ts';
 import { request } from '../api.ts';
 import { Select } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';

@@ -1,11 +1,11 @@
 /** The messages of a queue by their state. The state and the opened message are part of the URL. */
 import { useRef, useState } from 'preact/hooks';
+import type { QueueEntryJson } from '../../admin/routes/queue-messages.ts';
 import { isJson } from '../../base/json.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import type { MessageCounts } from '../../client/queue/queue-messages.ts';
 import { JOB } from '../../model/queues/job.ts';
 import { MESSAGE_STATES, type MessageState } from '../../model/queues/queue.ts';
-import type { QueueEntryJson } from '../../services/admin/routes/queue-messages.ts';
 import { dryRun, path, previewed, type RequestError, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';

@@ -1,8 +1,8 @@
 /** The dialogs that send a changed copy of a message, a dead letter or a failed job. */
 
+import type { MessageJson } from '../../admin/messages/json.ts';
 import { isJson } from '../../base/json.ts';
 import { JOB } from '../../model/queues/job.ts';
-import type { MessageJson } from '../../services/admin/messages/json.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { plural } from '../format.ts';

@@ -1,8 +1,8 @@
 /** Shows where a message is stored, and what each of its recipients has done with it. */
 
+import type { TracePage } from '../../admin/routes/trace.ts';
 import type { TraceState } from '../../model/queues/trace.ts';
 import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/queues/trace-text.ts';
-import type { TracePage } from '../../services/admin/routes/trace.ts';
 import { path, useApi, withQuery } from '../api.ts';
 import { Badge, Card, Empty, Facts, Pending, type Tone } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';

@@ -1,6 +1,6 @@
 /** Loads a topic's messages by following cursors until a page is full, or tails the topic. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { MessagePage } from '../../services/admin/routes/messages.ts';
+import type { MessagePage } from '../../admin/routes/messages.ts';
 import { request, withQuery } from '../api.ts';
 
 const PAGE_MESSAGES = 50;

@@ -1,7 +1,8 @@
 /** Users, logins, ACL rules, bans and the audit log. */
+
+import type { ListedLogin } from '../../admin/logins.ts';
 import { ACTIONS, type AclRule, type Ban, RESOURCE_TYPES } from '../../model/access/access.ts';
 import type { UserDescription } from '../../requests/calls/access.ts';
-import type { ListedLogin } from '../../services/admin/logins.ts';
 import { path, previewed, request, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

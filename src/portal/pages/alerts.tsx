@@ -1,9 +1,9 @@
 /** Firing alerts, their rules and their history. */
 
+import type { AlertRule, Measure } from '../../admin/alerts/rules.ts';
+import type { ListedAlert } from '../../admin/routes/alerts.ts';
 import type { ManualSection } from '../../model/manual/manual.ts';
 import { showQuantity } from '../../model/units.ts';
-import type { AlertRule, Measure } from '../../services/admin/alerts/rules.ts';
-import type { ListedAlert } from '../../services/admin/routes/alerts.ts';
 import { path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, Page, Tabs } from '../components/layout.tsx';

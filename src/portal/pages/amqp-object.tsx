@@ -1,9 +1,9 @@
 /** The page of one AMQP queue or exchange. */
 import { useState } from 'preact/hooks';
+import type { AmqpRow } from '../../admin/routes/amqp.ts';
+import type { AmqpConsumer, AmqpDetails } from '../../admin/routes/amqp-objects.ts';
 import type { Arguments, GotMessage } from '../../model/amqp/management.ts';
 import type { AmqpRows } from '../../model/amqp/reports.ts';
-import type { AmqpRow } from '../../services/admin/routes/amqp.ts';
-import type { AmqpConsumer, AmqpDetails } from '../../services/admin/routes/amqp-objects.ts';
 import { previewed, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

@@ -1,8 +1,8 @@
 /** The queues, exchanges and bindings of AMQP virtual hosts. */
 
 import { useEffect } from 'preact/hooks';
+import type { AmqpRow } from '../../admin/routes/amqp.ts';
 import type { AmqpRows } from '../../model/amqp/reports.ts';
-import type { AmqpRow } from '../../services/admin/routes/amqp.ts';
 import { useApi, withQuery } from '../api.ts';
 import { Select } from '../components/action.tsx';
 import { EmptyList, Page, Tabs } from '../components/layout.tsx';

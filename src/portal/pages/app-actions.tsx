@@ -1,4 +1,6 @@
 /** The changes to an app. Administrators may make all, and its team those to its secrets and the grants on its topics. */
+
+import type { AppGrant } from '../../admin/routes/app-views.ts';
 import {
   APP_DEFAULTS,
   APP_LIMITS,
@@ -12,7 +14,6 @@ import {
   showLimit,
 } from '../../model/budgets/app.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity } from '../../model/units.ts';
-import type { AppGrant } from '../../services/admin/routes/app-views.ts';
 import { path, previewed, request, useApi, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

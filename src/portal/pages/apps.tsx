@@ -1,9 +1,9 @@
 /** The list of apps, and the page of an app or a plain user. */
 
+import type { AppHistory } from '../../admin/routes/app-views.ts';
+import type { UserUsage } from '../../admin/routes/usage.ts';
 import type { UseRates } from '../../model/activity/use.ts';
 import type { App, AppContent, AppDetails } from '../../model/budgets/app.ts';
-import type { AppHistory } from '../../services/admin/routes/app-views.ts';
-import type { UserUsage } from '../../services/admin/routes/usage.ts';
 import { path, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Chart } from '../components/chart.tsx';

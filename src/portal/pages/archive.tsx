@@ -1,7 +1,7 @@
 /** The archives, and the search within one. */
 
 import { useEffect, useState } from 'preact/hooks';
-import type { ArchivedJson, ArchiveJson } from '../../services/admin/routes/archive.ts';
+import type { ArchivedJson, ArchiveJson } from '../../admin/routes/archive.ts';
 import { path, request, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Card, Empty, EmptyList, Links, Page, Problem } from '../components/layout.tsx';

@@ -1,5 +1,5 @@
 /** The audit logs of all nodes. */
-import type { ClusterAudit } from '../../services/admin/routes/audit.ts';
+import type { ClusterAudit } from '../../admin/routes/audit.ts';
 import { useApi } from '../api.ts';
 import { Badge, Empty } from '../components/layout.tsx';
 import { LeftOut } from '../components/refusals.tsx';

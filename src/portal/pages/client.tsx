@@ -1,7 +1,7 @@
 /** One connected client: who it is, what it sends and receives, and how to stop it. */
 
+import type { ClientJson } from '../../admin/routes/clients.ts';
 import type { ConnectionDetails } from '../../model/amqp/reports.ts';
-import type { ClientJson } from '../../services/admin/routes/clients.ts';
 import { path, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Values } from '../components/action.tsx';

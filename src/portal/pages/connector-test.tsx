@@ -1,7 +1,7 @@
 /** Tries a connector's rule, or a changed one, on typed or recent messages. Nothing is written or stored. */
 import { useState } from 'preact/hooks';
+import type { MessageJson } from '../../admin/messages/json.ts';
 import type { ConnectorSample, SampleResult } from '../../model/components/connectors.ts';
-import type { MessageJson } from '../../services/admin/messages/json.ts';
 import { path, request } from '../api.ts';
 import { type Field, Input, type Values } from '../components/action.tsx';
 import { Badge, Card, Problem } from '../components/layout.tsx';

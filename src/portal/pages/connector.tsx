@@ -1,7 +1,8 @@
 /** One connector: its state, its progress, its definition and its repairs. */
+
+import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import type { GroupDescription } from '../../client/admin.ts';
 import type { ConnectorStatus, SetAsideResult } from '../../model/components/connectors.ts';
-import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { dryRun, path, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';

@@ -1,7 +1,7 @@
 /** The messages that a queue or group gave up on, by their cause. */
 import { useEffect, useRef, useState } from 'preact/hooks';
+import type { DeadLetterJson } from '../../admin/routes/dead-letters.ts';
 import type { DeadLetterCause, DeadLetterCauses } from '../../client/queue/dead-letters.ts';
-import type { DeadLetterJson } from '../../services/admin/routes/dead-letters.ts';
 import { dryRun, path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, EmptyList, Facts, Links, Page, Pending, Problem } from '../components/layout.tsx';

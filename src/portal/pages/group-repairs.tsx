@@ -1,7 +1,7 @@
 /** Gets a stuck group going again: keeps its members out for a while, and skips the message at which it has stopped. */
 import { useRef } from 'preact/hooks';
+import type { MessagePage } from '../../admin/routes/messages.ts';
 import type { GroupDescription, GroupPartition } from '../../client/admin.ts';
-import type { MessagePage } from '../../services/admin/routes/messages.ts';
 import { path, request, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';

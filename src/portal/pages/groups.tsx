@@ -1,8 +1,8 @@
 /** Consumer groups, their lag and the offset reset. */
 
+import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import type { GroupDescription, GroupMember, GroupPartition } from '../../client/admin.ts';
 import type { GroupState, GroupSummary } from '../../model/groups/group.ts';
-import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { path, previewed, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';

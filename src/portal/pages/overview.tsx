@@ -1,5 +1,5 @@
 /** The cluster at a glance. */
-import type { Overview } from '../../services/admin/routes/overview.ts';
+import type { Overview } from '../../admin/routes/overview.ts';
 import { useApi } from '../api.ts';
 import { Chart } from '../components/chart.tsx';
 import { Badge, Bar, Card, Empty, Links, Page, Pending, Stat, Stats, type Tone } from '../components/layout.tsx';

@@ -1,9 +1,9 @@
 /** Work queues and Kafka share groups. */
 
+import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import { QUEUE_SETTING_ABOUT } from '../../model/manual/setting-descriptions.ts';
 import { QUEUE_DEFAULTS, type QueueSettings, type QueueWorker } from '../../model/queues/queue.ts';
-import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
 import { path, previewed, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';

@@ -1,7 +1,7 @@
 /** Repeating messages, of all topics or of one queue. */
 
+import type { RepeatJson } from '../../admin/routes/repeats.ts';
 import { showTime } from '../../model/units.ts';
-import type { RepeatJson } from '../../services/admin/routes/repeats.ts';
 import { previewed, request, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, EmptyList, Links, Problem } from '../components/layout.tsx';

@@ -1,7 +1,7 @@
 /** Delayed messages that are not due yet, and repeating ones. */
 
+import type { ScheduledJson } from '../../admin/routes/scheduled.ts';
 import { HELD } from '../../model/queues/schedule.ts';
-import type { ScheduledJson } from '../../services/admin/routes/scheduled.ts';
 import { path, previewed, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { EmptyList, Links, Page, Tabs } from '../components/layout.tsx';

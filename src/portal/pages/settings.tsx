@@ -1,5 +1,5 @@
 /** This node's settings, of which the live ones can be changed for the whole cluster. */
-import type { SettingReport } from '../../services/admin/routes/settings.ts';
+import type { SettingReport } from '../../admin/routes/settings.ts';
 import { path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Facts, Page } from '../components/layout.tsx';

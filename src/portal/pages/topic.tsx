@@ -1,14 +1,14 @@
 /** One topic: its messages, partitions, consumers, usage, settings and access. */
 
 import { useState } from 'preact/hooks';
+import type { TimeSeries } from '../../admin/monitoring/history.ts';
+import type { TopicSummary } from '../../admin/routes/topics.ts';
 import { TOPIC_MODES } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import { mayExpire, TOPIC_SETTINGS, waitsFor } from '../../model/topics/topic.ts';
 import type { TopicAccess } from '../../requests/calls/access.ts';
 import type { ClusterStatus } from '../../requests/calls/cluster.ts';
 import type { PartitionReport } from '../../requests/calls/topics.ts';
-import type { TimeSeries } from '../../services/admin/monitoring/history.ts';
-import type { TopicSummary } from '../../services/admin/routes/topics.ts';
 import { path, previewed, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Values } from '../components/action.tsx';

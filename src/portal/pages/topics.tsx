@@ -1,7 +1,7 @@
 /** The list of topics. */
 
+import type { TopicSummary } from '../../admin/routes/topics.ts';
 import type { TopicSettings } from '../../model/topics/topic.ts';
-import type { TopicSummary } from '../../services/admin/routes/topics.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, EmptyList, Links, Page } from '../components/layout.tsx';

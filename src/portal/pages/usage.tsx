@@ -1,10 +1,10 @@
 /** Who uses what: the list of users, the tables of one user, and the users of a topic. */
 
+import type { Backlog } from '../../admin/monitoring/backlogs.ts';
+import type { Coverage, UseRow } from '../../admin/monitoring/uses.ts';
+import type { TopicUsage, UsageSummary, UserUsage } from '../../admin/routes/usage.ts';
 import { someOf } from '../../base/text.ts';
 import { OTHER } from '../../model/activity/metrics.ts';
-import type { Backlog } from '../../services/admin/monitoring/backlogs.ts';
-import type { Coverage, UseRow } from '../../services/admin/monitoring/uses.ts';
-import type { TopicUsage, UsageSummary, UserUsage } from '../../services/admin/routes/usage.ts';
 import { useApi } from '../api.ts';
 import { Badge, Card, Empty, EmptyList, Links, Page, Pending, Stat, Stats } from '../components/layout.tsx';
 import { type Column, PagedTable, Table } from '../components/table.tsx';

@@ -8,7 +8,7 @@ import { generate } from 'mqtt-packet';
 import { connect } from '../../../src/client/index.ts';
 import { formatScramHash } from '../../../src/model/access/password-hash.ts';
 import { GIB } from '../../../src/model/limits.ts';
-import { Passwords } from '../../../src/services/security/passwords.ts';
+import { Passwords } from '../../../src/node/security/passwords.ts';
 import { startCluster } from '../../../src/testing/cluster.ts';
 import { Wire } from '../../support/mqtt-wire.ts';
 import { short, table } from '../stats.ts';

@@ -1,11 +1,11 @@
 /** What a scrape and the overviews ask of the shards does not grow with the topics, groups, queues and connections. */
 import amqp, { type ChannelModel } from 'amqplib';
 import test from 'ava';
+import { Broker, mapConcurrently } from '../../../src/admin/broker.ts';
+import { Sampler, type Snapshot } from '../../../src/admin/monitoring/sampler.ts';
 import { Client } from '../../../src/client/client.ts';
 import { connect } from '../../../src/client/index.ts';
 import type { Offset, PartitionIndex } from '../../../src/model/ids.ts';
-import { Broker, mapConcurrently } from '../../../src/services/admin/broker.ts';
-import { Sampler, type Snapshot } from '../../../src/services/admin/monitoring/sampler.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startNode } from '../../support/start.ts';
 

@@ -1,8 +1,8 @@
 /** Tests `/health/in-sync`, `callboard health`, and the reasons for refusing a scrape. */
 import test from 'ava';
+import { InSyncCheck } from '../../../src/admin/in-sync.ts';
+import { startAdmin } from '../../../src/admin/server.ts';
 import type { PartitionGroupStatus } from '../../../src/requests/calls/cluster.ts';
-import { InSyncCheck } from '../../../src/services/admin/in-sync.ts';
-import { startAdmin } from '../../../src/services/admin/server.ts';
 import { health } from '../../support/admin/health.ts';
 import { startNode } from '../../support/start.ts';
 

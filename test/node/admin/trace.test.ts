@@ -1,7 +1,7 @@
 /** Traces messages of a real node through groups, queues, AMQP queues and MQTT sessions. */
 import { setTimeout } from 'node:timers/promises';
 import anyTest from 'ava';
-import type { RecipientTrace } from '../../../src/services/admin/trace/tracer.ts';
+import type { RecipientTrace } from '../../../src/admin/trace/tracer.ts';
 import { open } from '../../support/amqp/harness.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { persistent, Wire } from '../../support/mqtt-wire.ts';

@@ -1,7 +1,7 @@
 /** The life of apps, through the command line, the API and configuration files. */
 import test from 'ava';
+import { Management } from '../../../src/admin/rabbitmq/management.ts';
 import { PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
-import { Management } from '../../../src/services/rabbitmq/management.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { persistent } from '../../support/mqtt-wire.ts';
 import { firstValue, PASSWORD, rule } from '../../support/secure-node.ts';

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type { Message } from 'amqplib';
 import test from 'ava';
+import { markWrites } from '../../../src/admin/apps/storage.ts';
 import type { AppContent } from '../../../src/model/budgets/app.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
@@ -9,7 +10,6 @@ import { produce } from '../../../src/protocols/kafka/calls/produce.ts';
 import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
 import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';
 import { FLAG } from '../../../src/protocols/rocketmq/frame.ts';
-import { markWrites } from '../../../src/services/admin/apps/storage.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { append, batch, produceRequest } from '../../support/kafka/requests.ts';
 import { Wire } from '../../support/kafka/wire.ts';

@@ -1,9 +1,9 @@
 /** The lists of the admin API show an app its own part, and nothing of another app. test/external/portal/team.test.ts covers its team. */
 import test from 'ava';
+import { DESCRIBED_MAX } from '../../../src/admin/lists.ts';
+import { Management } from '../../../src/admin/rabbitmq/management.ts';
 import { cli } from '../../../src/cli/index.ts';
 import type { SessionReport } from '../../../src/model/mqtt/reports.ts';
-import { DESCRIBED_MAX } from '../../../src/services/admin/lists.ts';
-import { Management } from '../../../src/services/rabbitmq/management.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import type { ApiClient } from '../../support/http.ts';

@@ -1,10 +1,10 @@
 /** An app's groups and sessions keep another app's records only while they may read them. Its queues keep them regardless. */
 import test from 'ava';
+import { grantRule } from '../../../src/admin/apps/rules.ts';
 import { foreignConsumers } from '../../../src/core/access/foreign-consumers.ts';
 import { documentKeys, Policy } from '../../../src/core/access/policy.ts';
 import { id } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
-import { grantRule } from '../../../src/services/admin/apps/rules.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { persistent } from '../../support/mqtt-wire.ts';
 import { firstValue } from '../../support/secure-node.ts';

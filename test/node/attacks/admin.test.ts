@@ -5,7 +5,7 @@
 
 import { connect, type Socket } from 'node:net';
 import test from 'ava';
-import { CONNECTIONS_MAX } from '../../../src/services/admin/connections.ts';
+import { CONNECTIONS_MAX } from '../../../src/admin/connections.ts';
 import { attacks, type Bounds, SMALL, targetOf } from '../../support/attacks/target.ts';
 import { sized } from '../../support/long.ts';
 

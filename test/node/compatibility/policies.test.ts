@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs';
 import type { Message } from 'amqplib';
 import test from 'ava';
-import { Management } from '../../../src/services/rabbitmq/management.ts';
+import { Management } from '../../../src/admin/rabbitmq/management.ts';
 import { drain, send, subscribe, textOf } from '../../support/amqp/harness.ts';
 import { startNodes } from '../../support/compatibility/all-features/nodes.ts';
 import { readFixture, restoreFolder } from '../../support/compatibility/fixtures.ts';

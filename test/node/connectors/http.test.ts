@@ -1,7 +1,7 @@
 /** The HTTP connector against a server on loopback. */
 import { createHmac } from 'node:crypto';
 import test from 'ava';
-import { retryAfterMs, signatureOf } from '../../../src/services/connectors/kinds/http/endpoint.ts';
+import { retryAfterMs, signatureOf } from '../../../src/connectors/kinds/http/endpoint.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { startReceiver } from '../../support/receiver.ts';
 import { until } from '../../support/until.ts';

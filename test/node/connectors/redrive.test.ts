@@ -1,9 +1,9 @@
 /** A redriven message never replaces a later version of its key. */
 import test from 'ava';
+import { receivedOf } from '../../../src/connectors/inbound.ts';
+import type { ConnectorRecord, Sink, WriteContext } from '../../../src/connectors/kind.ts';
+import { RedriveGuard } from '../../../src/connectors/redrive.ts';
 import type { SinkContext, TopicReader } from '../../../src/plugins/index.ts';
-import { receivedOf } from '../../../src/services/connectors/inbound.ts';
-import type { ConnectorRecord, Sink, WriteContext } from '../../../src/services/connectors/kind.ts';
-import { RedriveGuard } from '../../../src/services/connectors/redrive.ts';
 import { startConnectors } from '../../support/connectors/harness.ts';
 import { race } from '../../support/connectors/redrive.ts';
 import { framed } from '../../support/filters/framed.ts';

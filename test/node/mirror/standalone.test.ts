@@ -3,10 +3,10 @@
  * together they must stay within MIRRORS_MAX.
  */
 import test from 'ava';
+import type { AlertEvent } from '../../../src/admin/alerts/evaluator.ts';
 import { statusText } from '../../../src/cli/mirror-text.ts';
 import { MIRRORS_MAX } from '../../../src/model/mirror/spec.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
-import type { AlertEvent } from '../../../src/services/admin/alerts/evaluator.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { contentsOf } from '../../support/backup/support.ts';
 import { apiClient } from '../../support/http.ts';

@@ -9,7 +9,7 @@ import { pruneBackups } from '../../../src/backup/prune.ts';
 import { RunProgress } from '../../../src/backup/run.ts';
 import { openTarget } from '../../../src/backup/target.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { openStore } from '../../../src/services/remote/stores/open.ts';
+import { openStore } from '../../../src/object-stores/open.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { serveHttp } from '../../support/http-servers.ts';
 import { temporaryFolder } from '../../support/object-stores.ts';

@@ -10,7 +10,7 @@ import { connectAsync } from 'mqtt';
 import { WebSocket } from 'ws';
 import { issue } from '../../../runtime/net/certificates.ts';
 import { cli } from '../../../src/cli/index.ts';
-import { checkTransports } from '../../../src/services/security/transports.ts';
+import { checkTransports } from '../../../src/node/security/transports.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { testConsole, testDependencies } from '../../support/console.ts';
 import { needs } from '../../support/optional.ts';

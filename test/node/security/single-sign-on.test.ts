@@ -1,11 +1,11 @@
 /** Logins through an OpenID Connect provider, over the admin API. test/external/portal has those with a browser and a cluster. */
 import anyTest, { type ExecutionContext } from 'ava';
 import fc from 'fast-check';
+import type { Broker } from '../../../src/admin/broker.ts';
+import { type Claims, claimAt, userOf } from '../../../src/admin/oidc/claims.ts';
+import { PROVIDER_WAITS_MAX } from '../../../src/admin/oidc/provider.ts';
+import { SingleSignOn } from '../../../src/admin/oidc/single-sign-on.ts';
 import { connect } from '../../../src/client/index.ts';
-import type { Broker } from '../../../src/services/admin/broker.ts';
-import { type Claims, claimAt, userOf } from '../../../src/services/admin/oidc/claims.ts';
-import { PROVIDER_WAITS_MAX } from '../../../src/services/admin/oidc/provider.ts';
-import { SingleSignOn } from '../../../src/services/admin/oidc/single-sign-on.ts';
 import { apiClient, basic } from '../../support/http.ts';
 import { type Faults, newKey, startProvider } from '../../support/oidc-provider.ts';
 import { JWT_SECRET, PASSWORD, rule, tokenFor } from '../../support/secure-node.ts';

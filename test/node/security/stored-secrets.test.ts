@@ -9,7 +9,7 @@ import type { System } from '../../../runtime/threads/system.ts';
 import { connect } from '../../../src/client/index.ts';
 import { fault } from '../../../src/model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../../../src/model/metadata/documents.ts';
-import { NodeSecurity } from '../../../src/services/security/node-security.ts';
+import { NodeSecurity } from '../../../src/node/security/node-security.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { Keyring } from '../../../src/settings/keyring.ts';
 import { apiClient, basic } from '../../support/http.ts';

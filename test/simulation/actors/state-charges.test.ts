@@ -6,6 +6,7 @@ import { EXTENSIONS } from '../../../actors/extensions.ts';
 import { RETAINED_COORDINATOR } from '../../../actors/mqtt/coordinator/environment.ts';
 import type { ExtensionHost, QueueExtension } from '../../../actors/queue-coordinator/extension.ts';
 import { STATISTICS } from '../../../actors/rocketmq/contract.ts';
+import { compileCron } from '../../../runtime/platform/cron.ts';
 import { decodeValue, encodeValue } from '../../../runtime/transport/envelope.ts';
 import { packEntries } from '../../../src/core/delivery/schedule/due-index.ts';
 import { Schedule } from '../../../src/core/delivery/schedule/schedule.ts';
@@ -18,7 +19,6 @@ import { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import { HeapCharge } from '../../../src/model/budgets/heap-charge.ts';
 import { id } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { compileCron } from '../../../src/services/cron.ts';
 
 setFlagsFromString('--expose-gc');
 setFlagsFromString('--no-flush-bytecode');

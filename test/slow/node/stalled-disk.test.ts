@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
-import type { AlertEvent } from '../../../src/services/admin/alerts/evaluator.ts';
+import type { AlertEvent } from '../../../src/admin/alerts/evaluator.ts';
 import { apiClient } from '../../support/http.ts';
 import { callboard, freePort, TestNode } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';

@@ -1,7 +1,7 @@
 /** Helpers for the tests of who uses what. */
 import { isDeepStrictEqual } from 'node:util';
 import test from 'ava';
-import type { UseRow } from '../../../src/services/admin/monitoring/uses.ts';
+import type { UseRow } from '../../../src/admin/monitoring/uses.ts';
 import { type ApiClient, apiClient, basic } from '../http.ts';
 import { PASSWORD, secureNode } from '../secure-node.ts';
 import { shardsOr } from '../shards.ts';

@@ -1,8 +1,8 @@
 /** Lists the routes of the admin port. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { FastifyInstance } from 'fastify';
-import { createApp } from '../../../src/services/admin/app.ts';
-import type { Core } from '../../../src/services/admin/core.ts';
+import { createApp } from '../../../src/admin/app.ts';
+import type { Core } from '../../../src/admin/core.ts';
 import { resolveSettings } from '../../../src/settings/config.ts';
 
 /** Builds the application without a node or a socket. A route is written as `DELETE /api/v1/topics/{}`. */

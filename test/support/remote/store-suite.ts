@@ -1,8 +1,8 @@
 /** The tests that every kind of remote store must pass. */
 import { randomBytes } from 'node:crypto';
 import test from 'ava';
+import { mapConcurrently } from '../../../src/admin/broker.ts';
 import { MIB } from '../../../src/model/limits.ts';
-import { mapConcurrently } from '../../../src/services/admin/broker.ts';
 import { sized } from '../long.ts';
 import type { StoreServer } from '../object-stores.ts';
 import { type Need, needs } from '../optional.ts';

@@ -1,5 +1,5 @@
 /** The rights of every route of the admin API and the schema registry. Rows run in order, so deletions come last. */
-import { MEASURES } from '../../../src/services/admin/alerts/rules.ts';
+import { MEASURES } from '../../../src/admin/alerts/rules.ts';
 import { PASSWORD } from '../secure-node.ts';
 
 export interface HttpCase {

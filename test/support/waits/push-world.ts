@@ -17,7 +17,7 @@ import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.
 import type { DocumentNamespace } from '../../../src/model/metadata/state-kinds.ts';
 import { coordinatorOfScope, QUEUE_PARTITIONS } from '../../../src/model/queues/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
-import { shardSecurity } from '../../../src/services/security/shard-security.ts';
+import { shardSecurity } from '../../../src/node/security/shard-security.ts';
 import type { LiveSettings } from '../../../src/settings/live.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';
 import { Run } from '../../simulation/cluster/run.ts';

@@ -15,8 +15,8 @@ import {
   type QueueSettings,
 } from '../../../src/model/queues/queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
+import { shardSecurity } from '../../../src/node/security/shard-security.ts';
 import type { Reply, ReplyOf, Request, RequestOf } from '../../../src/requests/request.ts';
-import { shardSecurity } from '../../../src/services/security/shard-security.ts';
 import { LiveSettings } from '../../../src/settings/live.ts';
 import type { SimulatedClient } from '../../../src/testing/simulation/client.ts';
 import { SimulatedCluster, type Task } from '../../../src/testing/simulation/cluster.ts';

@@ -1,9 +1,9 @@
 /** When alerts fire and clear. */
 import test from 'ava';
-import { Alerts } from '../../../src/services/admin/alerts/alerts.ts';
-import { AlertEvaluator, type AlertState } from '../../../src/services/admin/alerts/evaluator.ts';
-import { type AlertRule, DEFAULT_RULES, MEASURES } from '../../../src/services/admin/alerts/rules.ts';
-import type { Snapshot } from '../../../src/services/admin/monitoring/sampler.ts';
+import { Alerts } from '../../../src/admin/alerts/alerts.ts';
+import { AlertEvaluator, type AlertState } from '../../../src/admin/alerts/evaluator.ts';
+import { type AlertRule, DEFAULT_RULES, MEASURES } from '../../../src/admin/alerts/rules.ts';
+import type { Snapshot } from '../../../src/admin/monitoring/sampler.ts';
 
 const RULE: AlertRule = {
   name: 'lag',

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { fastify } from 'fastify';
-import { Manual } from '../../../src/services/admin/manual.ts';
+import { Manual } from '../../../src/admin/manual.ts';
 import { until } from '../../support/until.ts';
 
 /** `builder` is the code of the child process. It runs in `work`, where site/ is the folder that is served. */

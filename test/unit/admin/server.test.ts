@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { connect } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
-import { CONNECTIONS_MAX, REQUESTS_MAX } from '../../../src/services/admin/connections.ts';
-import { type Admin, type Metric, type NodeView, startAdmin } from '../../../src/services/admin/server.ts';
-import type { AdminServices } from '../../../src/services/admin/services.ts';
+import { CONNECTIONS_MAX, REQUESTS_MAX } from '../../../src/admin/connections.ts';
+import { type Admin, type Metric, type NodeView, startAdmin } from '../../../src/admin/server.ts';
+import type { AdminServices } from '../../../src/admin/services.ts';
 import { LONG } from '../../support/long.ts';
 import { freePort } from '../../support/node.ts';
 import { needs } from '../../support/optional.ts';
@@ -161,7 +161,7 @@ test.serial('the process start time is unaffected by clock adjustments', async (
 
 const WITHOUT_DESCRIPTORS = `
 import { takeDescriptors } from '${new URL('../../support/runtime/descriptors.ts', import.meta.url).href}';
-import { shardMetrics } from '${new URL('../../../src/services/admin/metrics.ts', import.meta.url).href}';
+import { shardMetrics } from '${new URL('../../../src/admin/metrics.ts', import.meta.url).href}';
 const metrics = [{ name: 'requests', kind: 'counter', help: 'x', values: [7] }];
 shardMetrics(metrics);
 takeDescriptors();

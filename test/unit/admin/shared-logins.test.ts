@@ -1,9 +1,9 @@
 /** The store of the portal's logins: its limits, its writes, and outages of the metadata. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import type { Broker } from '../../../src/admin/broker.ts';
+import { LOGINS_CHARS_MAX, LOGINS_MAX, SharedLogins, surplusOf } from '../../../src/admin/shared-logins.ts';
 import { Documents, type DocumentWrite } from '../../../src/model/metadata/documents.ts';
-import type { Broker } from '../../../src/services/admin/broker.ts';
-import { LOGINS_CHARS_MAX, LOGINS_MAX, SharedLogins, surplusOf } from '../../../src/services/admin/shared-logins.ts';
 import { until } from '../../support/until.ts';
 
 const loginOf = (user: string) => ({ user, expiresAt: Date.now() + 600_000 });

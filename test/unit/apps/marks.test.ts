@@ -1,11 +1,11 @@
 /** How the controller marks the apps that have reached their limit on stored bytes. */
 import test from 'ava';
+import { APPS_MAX } from '../../../src/admin/apps/apps.ts';
+import { enforceStorageLimits } from '../../../src/admin/apps/storage.ts';
+import { type AdminHost, Broker } from '../../../src/admin/broker.ts';
 import { APP_DOCUMENTS, appKey } from '../../../src/model/budgets/app.ts';
 import { fullKey } from '../../../src/model/budgets/app-storage.ts';
 import { Documents, type DocumentWrite } from '../../../src/model/metadata/documents.ts';
-import { APPS_MAX } from '../../../src/services/admin/apps/apps.ts';
-import { enforceStorageLimits } from '../../../src/services/admin/apps/storage.ts';
-import { type AdminHost, Broker } from '../../../src/services/admin/broker.ts';
 
 const names = Array.from({ length: APPS_MAX }, (_, index) => String(index).padStart(64, 'a'));
 const usage = { storedBytes: 10, outcomeBytes: 0, complete: true, topics: [], contents: [], partitions: 1 };

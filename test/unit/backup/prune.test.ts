@@ -7,7 +7,7 @@ import { type PruneOptions, pruneBackups } from '../../../src/backup/prune.ts';
 import { RunProgress } from '../../../src/backup/run.ts';
 import { Target } from '../../../src/backup/target.ts';
 import { Uploads } from '../../../src/backup/uploads.ts';
-import { type ObjectStore, StoreError } from '../../../src/services/remote/stores/store.ts';
+import { type ObjectStore, StoreError } from '../../../src/object-stores/store.ts';
 import { sized } from '../../support/long.ts';
 import { seedsUpTo } from '../../support/seeds.ts';
 

@@ -2,13 +2,8 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: definitions name environment variables this way.
 import test from 'ava';
 import fc from 'fast-check';
-import {
-  type Definition,
-  readDefinition,
-  readDefinitions,
-  warningsOf,
-} from '../../../src/services/connectors/definition.ts';
-import { Secrets, withoutUrlSecrets } from '../../../src/services/connectors/secrets.ts';
+import { type Definition, readDefinition, readDefinitions, warningsOf } from '../../../src/connectors/definition.ts';
+import { Secrets, withoutUrlSecrets } from '../../../src/connectors/secrets.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { parseYaml } from '../../../src/settings/yaml-file.ts';
 import { seedOf } from '../../support/seeds.ts';

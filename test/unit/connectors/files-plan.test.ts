@@ -2,9 +2,9 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { ReceivedMessage } from '../../../src/client/received-message.ts';
-import type { ConnectorRecord, WriteContext } from '../../../src/services/connectors/kind.ts';
-import { type FilesHost, PartitionFiles } from '../../../src/services/connectors/kinds/files/partition-files.ts';
-import { StoreError } from '../../../src/services/remote/stores/store.ts';
+import type { ConnectorRecord, WriteContext } from '../../../src/connectors/kind.ts';
+import { type FilesHost, PartitionFiles } from '../../../src/connectors/kinds/files/partition-files.ts';
+import { StoreError } from '../../../src/object-stores/store.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const HOUR_MS = 3_600_000;

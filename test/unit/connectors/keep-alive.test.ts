@@ -7,9 +7,9 @@ import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { connect, MqttClient } from 'mqtt';
 import { WebSocketServer } from 'ws';
-import { Connection } from '../../../src/services/connectors/kinds/mqtt/connection.ts';
-import { awaitTransfers, UploadRate } from '../../../src/services/connectors/kinds/mqtt/keep-alive.ts';
-import { PingReceipts } from '../../../src/services/connectors/kinds/mqtt/ping-receipts.ts';
+import { Connection } from '../../../src/connectors/kinds/mqtt/connection.ts';
+import { awaitTransfers, UploadRate } from '../../../src/connectors/kinds/mqtt/keep-alive.ts';
+import { PingReceipts } from '../../../src/connectors/kinds/mqtt/ping-receipts.ts';
 import { SimulatedClock } from '../../support/client/simulated-clock.ts';
 
 const CONNACK = Buffer.of(0x20, 2, 0, 0);

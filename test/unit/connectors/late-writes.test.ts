@@ -1,7 +1,7 @@
 /** A former leader's late write makes its successor send the keyed records again. */
 import test from 'ava';
+import { LateWrites } from '../../../src/connectors/late-writes.ts';
 import type { PluginState } from '../../../src/plugins/index.ts';
-import { LateWrites } from '../../../src/services/connectors/late-writes.ts';
 
 function sharedState(): PluginState {
   const values = new Map<string, unknown>();

@@ -1,8 +1,8 @@
 /** Telling a log from one that has reused its offsets. */
 import test from 'ava';
 import { ReceivedMessage } from '../../../src/client/received-message.ts';
-import type { SinkPartition } from '../../../src/services/connectors/kind.ts';
-import { compareLog, fingerprintOf, markerOf } from '../../../src/services/connectors/log-mark.ts';
+import type { SinkPartition } from '../../../src/connectors/kind.ts';
+import { compareLog, fingerprintOf, markerOf } from '../../../src/connectors/log-mark.ts';
 
 const messageOf = (offset: number, text: string, fields: object = {}) =>
   new ReceivedMessage({

@@ -2,11 +2,11 @@
 import test from 'ava';
 import fc from 'fast-check';
 import jsonata from 'jsonata';
-import { receivedOf } from '../../../src/services/connectors/inbound.ts';
-import { compileDirect, UNUSUAL } from '../../../src/services/connectors/map/direct.ts';
-import { Expression } from '../../../src/services/connectors/map/expression.ts';
-import { replaceInexact, restoreInexact } from '../../../src/services/connectors/map/numbers.ts';
-import { type Outcome, Sandbox } from '../../../src/services/connectors/map/sandbox.ts';
+import { receivedOf } from '../../../src/connectors/inbound.ts';
+import { compileDirect, UNUSUAL } from '../../../src/connectors/map/direct.ts';
+import { Expression } from '../../../src/connectors/map/expression.ts';
+import { replaceInexact, restoreInexact } from '../../../src/connectors/map/numbers.ts';
+import { type Outcome, Sandbox } from '../../../src/connectors/map/sandbox.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const sandbox = new Sandbox(200);

@@ -1,6 +1,6 @@
 /** The maps of different connectors run independently. */
 import test from 'ava';
-import { Sandbox } from '../../../src/services/connectors/map/sandbox.ts';
+import { Sandbox } from '../../../src/connectors/map/sandbox.ts';
 
 test.serial('a map that never ends does not hold up the map of another connector', async (t) => {
   const [slow, quick] = [new Sandbox(10_000), new Sandbox(1_000)];

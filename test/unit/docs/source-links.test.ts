@@ -5,12 +5,12 @@ import test from 'ava';
 import type { Command } from 'commander';
 import { parse } from 'yaml';
 import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
+import { MEASURES, type Measure, sectionOfAlert } from '../../../src/admin/alerts/rules.ts';
 import { COMMAND_SECTIONS, fullName, sectionOfCommand } from '../../../src/cli/manual.ts';
 import { CODES_BY_SECTION } from '../../../src/model/manual/error-sections.ts';
 import { citedIn, MANUAL_INDEX, webPathOf } from '../../../src/model/manual/manual.ts';
 import { fileUrlOf } from '../../../src/model/manual/manual-file.ts';
 import { PAGE_SECTIONS } from '../../../src/portal/help.ts';
-import { MEASURES, type Measure, sectionOfAlert } from '../../../src/services/admin/alerts/rules.ts';
 import { anchorsOf } from '../../support/docs/links.ts';
 import { faultCodes } from '../../support/fault-codes.ts';
 import { root, tree } from '../../support/source.ts';
@@ -91,7 +91,7 @@ test('the help of every command ends with its section', async (t) => {
 
 test('every error code of the node, the client and the admin API has one section', (t) => {
   const ofClient = matches(/type ClientCode =[^;]+/.exec(read('src/client/errors.ts'))?.[0] ?? '', /[A-Z_]{4,}/g);
-  const ofApi = filesIn('src/services/').flatMap((path) =>
+  const ofApi = filesIn('src/admin/').flatMap((path) =>
     matches(read(path), /(?<=new ApiError\(\s*[\w.]+,\s*')[A-Z_]+/g),
   );
   t.deepEqual(

@@ -32,7 +32,7 @@ const LAYERS: readonly RegExp[] = [
   /^(src\/(core|requests|protocols)|runtime)\//,
   /^(src\/(client|compression|schemas|settings)|actors)\//,
   /^src\/plugins\//,
-  /^src\/services\//,
+  /^src\/(admin|connectors|object-stores)\//,
   /^src\/(backup|cli|portal)\//,
   /^src\/node(\/|\.ts$)/,
   /^src\/(testing\/|main\.ts$)/,
@@ -73,7 +73,7 @@ const importRules: readonly ImportRule[] = [
       'src/client/',
       'src/compression/',
       MODEL,
-      'src/services/rabbitmq/',
+      'src/admin/rabbitmq/[^/]+$',
       COMMON,
       'src/core/log/',
       'src/settings/yaml-file.ts',
@@ -88,28 +88,27 @@ const importRules: readonly ImportRule[] = [
     why: 'backups reach the broker through the client, and share only its formats',
   },
   {
-    from: /^src\/services\/admin\//,
+    from: /^src\/admin\/rabbitmq\/[^/]+$/,
+    ours: ['src/admin/rabbitmq/[^/]+$', 'src/client/', MODEL, 'src/protocols/amqp/', COMMON],
+    others: [],
+    why: "RabbitMQ's concepts are built on the public client",
+  },
+  {
+    from: /^src\/admin\//,
     ours: [
-      'src/services/admin/',
+      'src/admin/',
       'src/core/access/',
       'src/client/',
-      'src/services/cron.ts',
+      'runtime/platform/cron.ts',
       BROKER_NOW,
       'runtime/processes/worker-process.ts',
       MODEL,
-      'src/services/rabbitmq/',
       'src/schemas/',
       'src/settings',
       COMMON,
     ],
     others: ['node:', '*'],
     why: 'the admin server reaches the broker through the client or injected functions',
-  },
-  {
-    from: /^src\/services\/rabbitmq\//,
-    ours: ['src/services/rabbitmq/', 'src/client/', MODEL, 'src/protocols/amqp/', COMMON],
-    others: [],
-    why: "RabbitMQ's concepts are built on the public client",
   },
   {
     from: /^src\/(client|compression)\//,
@@ -124,7 +123,7 @@ const importRules: readonly ImportRule[] = [
     why: 'settings depend only on the model',
   },
   {
-    from: /^src\/services\/(remote\/|security\/|cron\.ts$)/,
+    from: /^src\/(node\/(remote|security)|object-stores)\//,
     ours: ['src/', 'runtime/', 'actors/([^/]+/contract|requests/security)\\.ts$'],
     others: ['node:', '*'],
     why: 'services reach actors only by message',
@@ -148,15 +147,15 @@ const importRules: readonly ImportRule[] = [
     why: 'the plugin host reaches actors only by message',
   },
   {
-    from: /^src\/services\/connectors\/host\//,
+    from: /^src\/connectors\/host\//,
     ours: ['src/', 'runtime/', 'actors/[^/]+/contract\\.ts$'],
     others: ['node:'],
     why: 'the connector host is part of the plugin host',
   },
   {
-    from: /^src\/services\/connectors\/(?:kinds\/outbox\/|inbound\.ts$|kind\.ts$)/,
+    from: /^src\/connectors\/(?:kinds\/outbox\/|inbound\.ts$|kind\.ts$)/,
     ours: [
-      'src/services/connectors/(?!host/)',
+      'src/connectors/(?!host/)',
       'src/plugins/(index|broker|job-setup|worker/(publisher|records|singleton|sink))\\.ts$',
       MODEL,
       'src/(settings|protocols/mqtt/|client/(checksum|errors|received-message|jobs/record))',
@@ -166,12 +165,12 @@ const importRules: readonly ImportRule[] = [
     why: 'the outbox numbers its own batches and adds jobs, and topic deletes former keys; the public plugin API offers neither',
   },
   {
-    from: /^src\/services\/connectors\//,
+    from: /^src\/connectors\//,
     ours: [
-      'src/services/connectors/(?!host/)',
+      'src/connectors/(?!host/)',
       'src/plugins/index\\.ts$',
       MODEL,
-      'src/(settings|schemas/|services/remote/stores/|compression/|protocols/(mqtt|amqp)/|client/(http/|received-message))',
+      'src/(settings|schemas/|object-stores/|compression/|protocols/(mqtt|amqp)/|client/(http/|received-message))',
       'runtime/(processes/|json-parse\\.ts$)',
     ],
     others: ['node:', '*'],
@@ -214,7 +213,7 @@ const importRules: readonly ImportRule[] = [
   },
   {
     from: /^src\/portal\//,
-    ours: ['src/portal/', 'src/services/admin/', MODEL],
+    ours: ['src/portal/', 'src/admin/', MODEL],
     others: ['node:', 'preact', 'vite'],
     why: "the portal shares only the model and the API's types",
   },
@@ -408,8 +407,8 @@ test('every source file is in a layer, and no import runs upward', (t) => {
   t.deepEqual(upwardImports({ path: 'src/plugins/a.ts', text: "import type { A } from '../node/shard.ts';" }), [
     'src/plugins/a.ts imports src/node/shard.ts',
   ]);
-  t.deepEqual(upwardImports({ path: 'src/plugins/a.ts', text: "await import('../services/cron.ts');" }), [
-    'src/plugins/a.ts imports src/services/cron.ts',
+  t.deepEqual(upwardImports({ path: 'src/plugins/a.ts', text: "await import('../admin/app.ts');" }), [
+    'src/plugins/a.ts imports src/admin/app.ts',
   ]);
   t.deepEqual(upwardImports({ path: 'src/loose.ts', text: '' }), ['src/loose.ts is in no layer']);
 });
@@ -465,8 +464,7 @@ test('the broker evaluates no code and spawns processes from at most one runtime
     'eval(text)',
     'new Function(text)',
   ];
-  for (const text of planted)
-    t.deepEqual(runners([{ path: 'src/services/admin/a.ts', text }]), ['src/services/admin/a.ts'], text);
+  for (const text of planted) t.deepEqual(runners([{ path: 'src/admin/a.ts', text }]), ['src/admin/a.ts'], text);
 });
 
 test('state machines and actors use no nondeterministic globals', (t) => {
@@ -481,11 +479,11 @@ const WALL_CLOCK_READERS = {
   'runtime/disk/timed-lock.ts': 'only a change of the file time matters',
   'runtime/disk/write-fence.ts': 'it notices that the machine has slept',
   'runtime/net/certificates.ts': "TLS judges certificates by the machine's clock",
-  'src/services/admin/metrics.ts': "Prometheus compares the process's start with the machine's other metrics",
-  'src/services/connectors/kinds/http/endpoint.ts': 'it exchanges dates with another server',
-  'src/services/connectors/kinds/outbox/rows.ts': "a database's date may follow a step that is still pending",
-  'src/services/connectors/map/sandbox-process.ts': 'a time slice in a sandbox, which has no other clock',
-  'src/services/security/audit-log.ts': 'as for log lines',
+  'src/admin/metrics.ts': "Prometheus compares the process's start with the machine's other metrics",
+  'src/connectors/kinds/http/endpoint.ts': 'it exchanges dates with another server',
+  'src/connectors/kinds/outbox/rows.ts': "a database's date may follow a step that is still pending",
+  'src/connectors/map/sandbox-process.ts': 'a time slice in a sandbox, which has no other clock',
+  'src/node/security/audit-log.ts': 'as for log lines',
 };
 /** These run in clients and commands. */
 const OUTSIDE_THE_BROKER = /^src\/(backup|cli|client|portal|testing)\//;
@@ -500,9 +498,9 @@ function readsWallClock(file: Source): boolean {
 test("only the listed files of the broker read the machine's wall clock", (t) => {
   const readers = all.filter(({ path }) => PRODUCT.test(path) && !OUTSIDE_THE_BROKER.test(path)).filter(readsWallClock);
   t.deepEqual(readers.map(({ path }) => path).sort(), Object.keys(WALL_CLOCK_READERS).sort());
-  t.true(readsWallClock({ path: 'src/services/a.ts', text: 'const options = { now: Date.now };' }));
+  t.true(readsWallClock({ path: 'src/admin/a.ts', text: 'const options = { now: Date.now };' }));
   t.true(readsWallClock({ path: 'runtime/kernel/a.ts', text: 'ports.clock.now();' }));
-  t.false(readsWallClock({ path: 'src/services/a.ts', text: '/** Unlike Date.now. */ new Date(at);' }));
+  t.false(readsWallClock({ path: 'src/admin/a.ts', text: '/** Unlike Date.now. */ new Date(at);' }));
 });
 
 test('the import check detects violations in every import syntax', (t) => {
@@ -520,7 +518,7 @@ test('the import check detects violations in every import syntax', (t) => {
     ['src/client/a.ts', "import { x } from '../cli/index.ts';", false],
     ['src/client/a.ts', "const x = await import('../../runtime/system.ts');", false],
     ['src/cli/a.ts', "import { connect } from '../client/index.ts';", true],
-    ['src/services/admin/a.ts', "import { fastify } from 'fastify';", true],
+    ['src/admin/a.ts', "import { fastify } from 'fastify';", true],
     ['actors/a.ts', "import type { Context } from '../runtime/actor.ts';", true],
     ['actors/a.ts', "import { x } from '../src/settings/config.ts';", false],
     ['actors/a.ts', "import { Shard } from '../runtime/kernel/shard.ts';", false],

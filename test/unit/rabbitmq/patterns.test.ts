@@ -1,9 +1,9 @@
 /** Permission patterns become rules that never cover more, and JSON survives the way through a field table. */
 import test from 'ava';
 import fc from 'fast-check';
+import { isPattern, type NameSet, translate } from '../../../src/admin/rabbitmq/patterns.ts';
 import { safePattern } from '../../../src/model/safe-pattern.ts';
 import { tableFromJson, tableToJson } from '../../../src/protocols/amqp/json.ts';
-import { isPattern, type NameSet, translate } from '../../../src/services/rabbitmq/patterns.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const shown = (sets: readonly NameSet[]): string =>

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import test from 'ava';
-import { folderStore, type Readers } from '../../../src/services/remote/stores/folder.ts';
+import { folderStore, type Readers } from '../../../src/object-stores/folder.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'callboard-folder-'));
 test.after.always(() => rmSync(root, { recursive: true }));

@@ -6,13 +6,13 @@ import fc from 'fast-check';
 import { id } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { RemoteHead } from '../../../src/model/topics/remote.ts';
+import { DownloadRing, type Extent, returnLoan } from '../../../src/node/remote/download-ring.ts';
+import { type DataObject, frame } from '../../../src/node/remote/format.ts';
+import { ObjectBuilder } from '../../../src/node/remote/object-builder.ts';
+import { RemoteReader } from '../../../src/node/remote/reader.ts';
+import { type ObjectStore, StoreError } from '../../../src/object-stores/store.ts';
 import { stampBatch } from '../../../src/records/batch.ts';
 import { BatchBuilder } from '../../../src/records/batch-builder.ts';
-import { DownloadRing, type Extent, returnLoan } from '../../../src/services/remote/download-ring.ts';
-import { type DataObject, frame } from '../../../src/services/remote/format.ts';
-import { ObjectBuilder } from '../../../src/services/remote/object-builder.ts';
-import { RemoteReader } from '../../../src/services/remote/reader.ts';
-import { type ObjectStore, StoreError } from '../../../src/services/remote/stores/store.ts';
 import { sized } from '../../support/long.ts';
 import { seedOf } from '../../support/seeds.ts';
 

@@ -2,7 +2,7 @@
 import type { RequestListener } from 'node:http';
 import test, { type ExecutionContext } from 'ava';
 import fc from 'fast-check';
-import { openStore } from '../../../src/services/remote/stores/open.ts';
+import { openStore } from '../../../src/object-stores/open.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { parseHdfsUrl, remoteRules } from '../../../src/settings/remote.ts';
 import { serveHttp } from '../../support/http-servers.ts';

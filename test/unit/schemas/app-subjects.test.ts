@@ -1,9 +1,9 @@
 /** Deleting an app's subjects frees their room, and leaves everything that others need. */
 import test from 'ava';
+import { deleteSubjectsOf } from '../../../src/admin/schemas/app-subjects.ts';
 import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import type { Workspace } from '../../../src/schemas/changes.ts';
 import { documentWrite, Registry } from '../../../src/schemas/registry.ts';
-import { deleteSubjectsOf } from '../../../src/services/admin/schemas/app-subjects.ts';
 
 const OPTIONS = { match: 'any', encoding: 'auto', onFailure: 'reject' } as const;
 

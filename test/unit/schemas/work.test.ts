@@ -1,13 +1,13 @@
 /** What work on schemas costs: the limits and turns of calls, and registration in a large registry. */
 import test, { type ExecutionContext } from 'ava';
 import { startWorkerProcess } from '../../../runtime/processes/worker-process.ts';
+import { CALL_LIMITS, SchemaCalls } from '../../../src/admin/schemas/schema-calls.ts';
 import type { DocumentWrite } from '../../../src/model/metadata/documents.ts';
 import type { Schema } from '../../../src/model/metadata/schemas.ts';
 import { deleteVersions, findVersion, register } from '../../../src/schemas/changes.ts';
 import { Fingerprints } from '../../../src/schemas/fingerprints.ts';
 import { performCall, type RunSchemaCall, SchemaFailure } from '../../../src/schemas/functions.ts';
 import { documentWrite, Registry } from '../../../src/schemas/registry.ts';
-import { CALL_LIMITS, SchemaCalls } from '../../../src/services/admin/schemas/schema-calls.ts';
 
 const json = (schema: object) => ({ schemaType: 'JSON', text: JSON.stringify(schema), references: [] }) as const;
 const avro = (schema: object) => ({ ...json(schema), schemaType: 'AVRO' }) as const;

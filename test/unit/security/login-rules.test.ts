@@ -6,7 +6,7 @@ import { permits } from '../../../src/core/access/rules.ts';
 import type { LoginRule } from '../../../src/model/access/access.ts';
 import { parseForeignHash } from '../../../src/model/access/password-hash.ts';
 import { includes, intersection } from '../../../src/model/mqtt/overlap.ts';
-import { identityIn } from '../../../src/services/security/http-answer.ts';
+import { identityIn } from '../../../src/node/security/http-answer.ts';
 import { seedOf } from '../../support/seeds.ts';
 
 const SEED = { seed: seedOf(1), numRuns: 1_500 };

@@ -1,7 +1,7 @@
 /** Logins that wait for password hashes. */
 import test from 'ava';
 import type { Refusal } from '../../../src/model/refusal.ts';
-import { Passwords } from '../../../src/services/security/passwords.ts';
+import { Passwords } from '../../../src/node/security/passwords.ts';
 
 const outcomeOf = (check: Promise<boolean>) => check.catch(({ fault }: Refusal) => fault.code);
 

@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { System } from '../../../runtime/threads/system.ts';
 import { id } from '../../../src/model/ids.ts';
-import { PolicyStore } from '../../../src/services/security/store.ts';
+import { PolicyStore } from '../../../src/node/security/store.ts';
 import { policyOptionsOf } from '../../../src/settings/auth.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 

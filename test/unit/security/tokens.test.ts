@@ -12,10 +12,10 @@ import { createBrokerTime, useBrokerTime } from '../../../runtime/platform/broke
 import { Policy } from '../../../src/core/access/policy.ts';
 import type { Authenticator } from '../../../src/model/access/access.ts';
 import { Refusal } from '../../../src/model/refusal.ts';
-import { jwtVerifier } from '../../../src/services/security/jwt.ts';
-import { JwtKeys } from '../../../src/services/security/jwt-keys.ts';
-import { Logins } from '../../../src/services/security/logins.ts';
-import { Passwords } from '../../../src/services/security/passwords.ts';
+import { jwtVerifier } from '../../../src/node/security/jwt.ts';
+import { JwtKeys } from '../../../src/node/security/jwt-keys.ts';
+import { Logins } from '../../../src/node/security/logins.ts';
+import { Passwords } from '../../../src/node/security/passwords.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { Keyring } from '../../../src/settings/keyring.ts';
 

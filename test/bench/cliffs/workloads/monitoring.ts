@@ -1,8 +1,8 @@
 /** Scrapes, overviews and pages of lists, on a node with few things and on one with ten times as many. */
 import { ok } from 'node:assert';
 import amqp from 'amqplib';
+import { mapConcurrently } from '../../../../src/admin/broker.ts';
 import type { Offset, PartitionIndex } from '../../../../src/model/ids.ts';
-import { mapConcurrently } from '../../../../src/services/admin/broker.ts';
 import { persistent, Wire } from '../../../support/mqtt-wire.ts';
 import type { CallboardSpec, Case, Workload } from '../workload.ts';
 

@@ -1,9 +1,9 @@
 /** A regrouped batch takes few statements, and has the effect of its rows in order. */
 import { createHash } from 'node:crypto';
 import { mock } from 'node:test';
-import { Batch } from '../../../../src/services/connectors/kinds/postgres/batch.ts';
-import { shapeOf, type Unit } from '../../../../src/services/connectors/kinds/postgres/rows.ts';
-import { Table } from '../../../../src/services/connectors/kinds/postgres/table.ts';
+import { Batch } from '../../../../src/connectors/kinds/postgres/batch.ts';
+import { shapeOf, type Unit } from '../../../../src/connectors/kinds/postgres/rows.ts';
+import { Table } from '../../../../src/connectors/kinds/postgres/table.ts';
 import { server, trigger, withServer } from '../../../support/connectors/postgres/fixture.ts';
 
 /** A row, or the key to delete. */

@@ -1,8 +1,8 @@
 /** A value reaches its column unchanged or not at all, also as part of Debezium's change events. */
 import test from 'ava';
 import { SeededRandom } from '../../../../runtime/simulated/random.ts';
-import { jsonOf, membersOf, partsOf } from '../../../../src/services/connectors/kinds/postgres/json-text.ts';
-import { exceedsFloat } from '../../../../src/services/connectors/kinds/postgres/numbers.ts';
+import { jsonOf, membersOf, partsOf } from '../../../../src/connectors/kinds/postgres/json-text.ts';
+import { exceedsFloat } from '../../../../src/connectors/kinds/postgres/numbers.ts';
 import { avroRecord, server, start, withServer } from '../../../support/connectors/postgres/fixture.ts';
 import { seedOf } from '../../../support/seeds.ts';
 

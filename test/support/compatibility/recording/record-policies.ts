@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { connect } from 'amqplib';
-import { Management } from '../../../../src/services/rabbitmq/management.ts';
+import { Management } from '../../../../src/admin/rabbitmq/management.ts';
 import { send } from '../../amqp/harness.ts';
 import { rule } from '../../secure-node.ts';
 import { PASSWORD, startNodes } from '../all-features/nodes.ts';

@@ -1,0 +1,122 @@
+/** Exports the cluster's configuration as one document, and makes the cluster match one. */
+
+import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
+import type { SectionName } from '../../model/metadata/state-kinds.ts';
+import { Registry } from '../../schemas/registry.ts';
+import { readApps } from '../apps/storage.ts';
+import { ApiError, toApiError } from '../errors.ts';
+import { quotas, rules, users } from './access.ts';
+import { alerts } from './alerts.ts';
+import { amqp } from './amqp.ts';
+import { apps } from './apps.ts';
+import { Entry } from './entry.ts';
+import { type Change, type Cluster, Plan, type Section } from './plan.ts';
+import { queues } from './queues.ts';
+import { repeats } from './repeats.ts';
+import { schemas } from './schemas.ts';
+import { settings } from './settings.ts';
+import { topics } from './topics.ts';
+
+/** In the order in which they depend on each other. */
+const SECTIONS = {
+  settings,
+  schemas,
+  topics,
+  queues,
+  amqp,
+  repeats,
+  users,
+  apps,
+  rules,
+  quotas,
+  alerts,
+} satisfies Record<SectionName, Section>;
+const NAMES = Object.keys(SECTIONS) as (keyof typeof SECTIONS)[];
+
+/** No step starts after this time, so that the response precedes the server's timeout. */
+const STEPS_MS_MAX = 30_000;
+
+type Exported = Partial<Record<keyof typeof SECTIONS, unknown>>;
+
+/** Empty sections are included, so that pruning by the document restores them. */
+export async function exportConfiguration(cluster: Cluster, withPasswords: boolean): Promise<Exported> {
+  const document: Exported = {};
+  for (const name of NAMES) document[name] = await SECTIONS[name].read(cluster, withPasswords);
+  return document;
+}
+
+/** Other sections need these before `apps` is validated. */
+async function appsOf({ api }: Cluster, document: object, prunes: boolean): Promise<Plan['apps']> {
+  const section: unknown = Reflect.get(document, 'apps');
+  const listed: string[] = Array.isArray(section) ? section.map((item) => item?.name) : [];
+  const existing = [...(await readApps(api.broker)).keys()];
+  return {
+    listed: new Set(listed),
+    remaining: new Set(prunes && Array.isArray(section) ? listed : [...existing, ...listed]),
+    all: new Set([...existing, ...listed]),
+  };
+}
+
+async function planOf(cluster: Cluster, document: object, prunes: boolean): Promise<Plan> {
+  const { broker } = cluster.api;
+  const registry = new Registry();
+  registry.apply(await broker.ask('metadata-cache/0', { type: 'readDocuments', namespace: SCHEMAS_NAMESPACE }));
+  const existing = await broker.monitor({ kind: 'topicNames' });
+  // A section without a value prunes nothing. An empty list does.
+  const sections = new Set(NAMES.filter((name) => (Reflect.get(document, name) ?? null) !== null));
+  const { definitions } = await broker.call({ call: 'queueDefinitions' });
+  const defined = new Map(definitions.map((queue) => [queue.name, queue.settings]));
+  const plan = new Plan(cluster, {
+    apps: await appsOf(cluster, document, prunes),
+    prunes,
+    sections,
+    queues: defined,
+    topics: new Set(existing),
+    registry,
+  });
+  await plan.attempt(async () => {
+    const fields = new Entry(document).fields(...NAMES);
+    for (const name of sections) await plan.attempt(() => SECTIONS[name].plan(fields[name], plan));
+  });
+  // An invalid item would look absent.
+  if (plan.problems.length === 0) for (const remove of plan.removals) await plan.attempt(remove);
+  return plan;
+}
+
+export interface Applied {
+  /** Those that were made, or that a dry run would make. */
+  readonly changes: readonly Change[];
+  /** Time ran out, and repeating the request makes the other changes. */
+  readonly more: boolean;
+}
+
+/** @throws ApiError with `problems` if the document is invalid, or with `changes` if a step fails after others. */
+export async function applyConfiguration(
+  cluster: Cluster,
+  document: object,
+  { prune, dryRun }: { readonly prune: boolean; readonly dryRun: boolean },
+): Promise<Applied> {
+  const deadline = performance.now() + STEPS_MS_MAX;
+  const plan = await planOf(cluster, document, prune);
+  const problems = plan.problems.map(({ path, message }) => ({ path, message }));
+  if (problems.length > 0)
+    throw new ApiError(400, 'INVALID_CONFIGURATION', 'the configuration is invalid; nothing was changed', { problems });
+  const steps = [...plan.steps, ...plan.lastSteps];
+  if (dryRun) return { changes: steps.flatMap((step) => step.changes), more: false };
+  const changes: Change[] = [];
+  for (const step of steps) {
+    if (changes.length > 0 && performance.now() > deadline) return { changes, more: true };
+    try {
+      await step.run();
+    } catch (error) {
+      const { status, code } = toApiError(error as Error);
+      const { action, kind, name } = step.changes[0] as Change;
+      throw new ApiError(status, code, `could not ${action} ${kind} ${name}: ${(error as Error).message}`, {
+        hint: 'The changes before it are made. Apply the file again to make the rest.',
+        changes,
+      });
+    }
+    changes.push(...step.changes);
+  }
+  return { changes, more: false };
+}

@@ -1,0 +1,95 @@
+/** Work queues and Kafka share groups. */
+
+import { Type } from '@sinclair/typebox';
+import { alterQueue } from '../../client/operations/queue-limits.ts';
+import { deleteQueue, purgeQueue, resetQueue } from '../../client/operations/queues.ts';
+import { type Api, oneOf } from '../api.ts';
+import { DRY_RUN, reporting } from '../dry-run.ts';
+import { invalid } from '../errors.ts';
+import { PAGE, page } from '../lists.ts';
+import { positionOf, RESET } from './groups.ts';
+
+const SETTINGS = Type.Record(Type.String(), Type.Unknown(), {
+  default: {},
+  description: 'Named as in GET /queues/{name}. Null resets a setting.',
+});
+const NEW_QUEUE = {
+  name: Type.String(),
+  topics: Type.Array(Type.String(), { minItems: 1, maxItems: 100 }),
+  from: Type.Optional(oneOf(['begin', 'end'], { description: 'By default begin.' })),
+  settings: SETTINGS,
+};
+const { partitions: _, ...RESET_QUEUE } = RESET;
+
+export function queueRoutes(api: Api): void {
+  const access = 'delegated';
+  const { sampler } = api.core;
+
+  api.get('/queues', { summary: 'List queues and share groups', access, query: PAGE }, async ({ session, query }) =>
+    page(await (await session.admin()).queues.list(), query, ({ name }) => name),
+  );
+
+  api.post(
+    '/queues',
+    { summary: 'Create a queue, or add topics to it', access, body: NEW_QUEUE },
+    async ({ session, body: { name, ...options } }) => {
+      await (await session.admin()).queues.declare(name, options);
+    },
+  );
+
+  api.get(
+    '/queues/:name',
+    { summary: 'Describe a queue and its recent backlog', access },
+    async ({ session, params: { name } }) => {
+      const description = await (await session.admin()).queues.describe(name);
+      await sampler.snapshot();
+      return { ...description, pendingHistory: sampler.history.get(`queue/${name}`) };
+    },
+  );
+
+  api.patch(
+    '/queues/:name',
+    { summary: "Change a queue's settings", access, body: { settings: SETTINGS, ...DRY_RUN } },
+    async ({ session, params, body }) => {
+      const { settings, impact } = await alterQueue(await session.client(), params.name, body.settings, body);
+      return { settings, ...reporting(impact, body) };
+    },
+  );
+
+  api.delete(
+    '/queues/:name',
+    { summary: 'Delete a queue', access, query: DRY_RUN, respondsToDryRun: true },
+    async ({ session, params, query }) =>
+      reporting(await deleteQueue(await session.client(), params.name, query), query),
+  );
+
+  api.post(
+    '/queues/:name/purge',
+    { summary: 'Drop the messages that are not leased', access, body: DRY_RUN },
+    async ({ session, params, body }) => {
+      const { count, impact } = await purgeQueue(await session.client(), params.name, body);
+      return { count, ...reporting(impact, body) };
+    },
+  );
+
+  api.post(
+    '/queues/:name/unpark',
+    { summary: 'Release the parked messages', access, body: { action: oneOf(['retry', 'dead-letter']) } },
+    async ({ session, params, body }) => ({
+      count: await (await session.admin()).queues.unpark(params.name, body.action),
+    }),
+  );
+
+  api.post(
+    '/queues/:name/reset',
+    { summary: 'Restart a queue at another position of a topic', access, body: RESET_QUEUE },
+    async ({ session, params: { name }, body: { topic, to, value, dryRun } }) => {
+      const client = await session.client();
+      const position = positionOf(to, value);
+      if (!(await client.admin().queues.describe(name)).partitions.some((part) => part.topic === topic))
+        throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
+      const { partitions, impact } = await resetQueue(client, name, topic, position, { dryRun });
+      return { partitions: partitions.map((partition) => ({ ...partition })), ...reporting(impact, { dryRun }) };
+    },
+  );
+}

@@ -1,0 +1,62 @@
+/** This node's settings, and changes of the live ones for the whole cluster. */
+
+import { Type } from '@sinclair/typebox';
+import { alterSettings } from '../../client/operations/settings.ts';
+import { NO_IMPACT } from '../../model/operations/impact.ts';
+import { settingDescriptions } from '../../settings/settings.ts';
+import type { Api } from '../api.ts';
+import { DRY_RUN } from '../dry-run.ts';
+import { PAGE, page } from '../lists.ts';
+import type { Session } from '../session.ts';
+
+export type SettingReport = Awaited<ReturnType<typeof describeSettings>>[number];
+
+async function describeSettings(session: Session) {
+  const values = new Map((await session.call({ call: 'settings' })).settings.map((one) => [one.key, one]));
+  return settingDescriptions.map(({ key, description, defaultText, flag, environment, allowed, applies }) => {
+    const { text: value = '', from = 'node' } = values.get(key) ?? {};
+    return { key, value, default: defaultText, description, flag, environment, allowed, from, applies };
+  });
+}
+
+async function change(session: Session, key: string, value: string | null, dryRun: boolean) {
+  const changes = [{ key, value }];
+  const impact = await alterSettings(session, changes, NO_IMPACT, { dryRun });
+  return {
+    dryRun,
+    impact: dryRun ? (await session.call({ call: 'previewAlterSettings', changes })).impact : impact,
+  };
+}
+
+export function settingRoutes(api: Api): void {
+  const access = 'delegated';
+
+  api.get(
+    '/settings',
+    { summary: 'List the settings of this node, without secrets', access, query: PAGE },
+    async ({ session, query }) =>
+      page(await describeSettings(session), query, ({ allowed: _, ...shown }) => Object.values(shown).join(' ')),
+  );
+
+  api.put(
+    '/settings/:key',
+    {
+      summary: 'Change a live setting on every node',
+      access,
+      respondsToDryRun: true,
+      body: { value: Type.Unsafe<string | number | boolean>({ type: ['string', 'number', 'boolean'] }), ...DRY_RUN },
+    },
+    ({ session, params, body }) => change(session, params.key, String(body.value), body.dryRun),
+  );
+
+  api.delete(
+    '/settings/:key',
+    {
+      summary: 'Return a live setting to the value that each node started with',
+      access,
+      query: DRY_RUN,
+      respondsToDryRun: true,
+    },
+    ({ session, params, query }) => change(session, params.key, null, query.dryRun),
+  );
+}

@@ -1,0 +1,227 @@
+/** Does all of a node's object store I/O, on the main thread: serves the partitions' calls and deletes unused objects. */
+
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { serveCalls } from '../../../runtime/threads/call-channel.ts';
+import { type AdminHost, Broker, mapConcurrently } from '../../admin/broker.ts';
+import { CallboardError } from '../../client/errors.ts';
+import type { Message } from '../../client/message.ts';
+import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
+import { MIB } from '../../model/limits.ts';
+import {
+  type ArchivePage,
+  type ArchiveQuery,
+  OBJECT_BYTES,
+  parseHead,
+  REMOTE_NAMESPACES,
+  type RemoteCall,
+  type RemoteHead,
+  type RemoteKind,
+  type RemoteRecords,
+  remoteFault,
+} from '../../model/topics/remote.ts';
+import type { Topic } from '../../model/topics/topic.ts';
+import { openStore } from '../../object-stores/open.ts';
+import { type ObjectStore, putVerified, StoreError } from '../../object-stores/store.ts';
+import { searchArchive } from './archive.ts';
+import { TransferBudget } from './budget.ts';
+import { refuseCopiedDirectory } from './copy-guard.ts';
+import { RemoteReader } from './reader.ts';
+import { RemoteWriter } from './writer.ts';
+
+/** The share of the node's memory for the download ring, and again for uploads. */
+const MEMORY_SHARE = 1 / 32;
+/** An upload holds its batches, the object, and the copy that is read back. */
+const UPLOAD_COPIES = 3;
+/** Orphans are collected every so many `remote.intervalMs`: hourly by default. */
+const ORPHAN_ROUNDS = 120;
+/** Further obsolete objects are left to the collection of orphans. */
+const OBSOLETE_MAX = 100_000;
+/** How long a starting node waits for the store's verdict on its settings. */
+const PROBE_WAIT_MS = 3_000;
+/** An older upload of a test object was interrupted. */
+const PROBE_MS_MAX = 600_000;
+
+function faultOf(error: unknown): Fault {
+  const isCorrupt = error instanceof StoreError && error.kind === 'corrupt';
+  return remoteFault(
+    isCorrupt ? 'DATA_DAMAGED' : 'STORAGE_FAILED',
+    `remote storage failed: ${(error as Error).message}`,
+  );
+}
+
+/** Tries every operation. */
+async function probe(store: ObjectStore, logger: AdminHost['logger']): Promise<void> {
+  const key = `probe/${brokerNow()}-${randomUUID()}`;
+  await putVerified(store, key, Buffer.from(key));
+  if (Number.isFinite((await store.inspect?.(key, false))?.expiresAt))
+    logger.warn({}, 'a lifecycle rule expires the objects at remote.url, which destroys tiered and archived records');
+  await store.list('probe');
+  await store.delete(key);
+  await store.deleteTemporaries?.('probe', (name) => Number.parseInt(name, 10) < brokerNow() - PROBE_MS_MAX);
+}
+
+/** A store that is down or slow must not keep the node from serving its local data, so its probe ends in the background. */
+async function checkAccess(store: ObjectStore, { settings, logger }: AdminHost, stopping: AbortSignal): Promise<void> {
+  const url = settings['remote.url'];
+  const probed = probe(store, logger).then(
+    () => null,
+    (error: StoreError) => error,
+  );
+  const early = await Promise.race([probed, sleep(PROBE_WAIT_MS, null, { ref: false })]);
+  if (early !== null && early.kind !== 'unavailable') throw new Error(`cannot use remote.url ${url}: ${early.message}`);
+  void probed.then((error) => {
+    if (error === null || stopping.aborted) return;
+    const problem = error.kind === 'unavailable' ? 'is unavailable' : 'rejects this node';
+    logger.warn({ url, error: error.message }, `the remote store ${problem}; uploads will be retried`);
+  });
+}
+
+export class RemoteService {
+  readonly #broker: Broker;
+  readonly #store: ObjectStore;
+  readonly #stopping: AbortController;
+  readonly #reader: RemoteReader;
+  readonly #writer: RemoteWriter;
+  readonly #uploads: TransferBudget;
+  readonly #channels: (() => void)[];
+  readonly #obsolete: string[] = [];
+
+  /** @throws if the data folder is a copy, or the store rejects the credentials or the location. */
+  static async open(host: AdminHost, channel: string): Promise<RemoteService> {
+    await refuseCopiedDirectory(host.settings.data);
+    const stopping = new AbortController();
+    try {
+      const store = await openStore(host.settings, stopping.signal);
+      await checkAccess(store, host, stopping.signal);
+      return new RemoteService(host, channel, store, stopping);
+    } catch (error) {
+      stopping.abort();
+      throw error;
+    }
+  }
+
+  constructor(host: AdminHost, channel: string, store: ObjectStore, stopping: AbortController) {
+    const { memory, shards } = host.settings;
+    this.#broker = new Broker(host);
+    this.#store = store;
+    this.#stopping = stopping;
+    this.#reader = new RemoteReader(store, memory * MEMORY_SHARE);
+    this.#uploads = new TransferBudget(memory * MEMORY_SHARE);
+    this.#writer = new RemoteWriter(store, this.#reader, {
+      read: async ({ partition }, offset, bytesMax) => {
+        const records = await this.#broker.ask<RemoteRecords>(`partition/${partition}`, {
+          type: 'read',
+          offset,
+          bytesMax,
+        });
+        return { ...records, aborted: records.aborted ?? [] };
+      },
+      commit: (head) => this.#writeHead(head, JSON.stringify({ ...head, version: undefined })),
+      discard: (keys) => {
+        for (const key of keys) if (this.#obsolete.length < OBSOLETE_MAX) this.#obsolete.push(key);
+      },
+    });
+    this.#channels = Array.from({ length: shards }, (_, shard) =>
+      serveCalls<RemoteCall>(`${channel}.${shard}`, (call) =>
+        this.#handle(call).then(
+          ok,
+          (error): Result<never> => ({
+            ok: false,
+            fault: stopping.signal.aborted ? fault('SHUTTING_DOWN', 'the node is stopping') : faultOf(error),
+          }),
+        ),
+      ),
+    );
+    void this.#cleanUp();
+  }
+
+  /** Fails all calls from now on, so that no partition waits for the store during shutdown. */
+  stop(): void {
+    this.#stopping.abort(new Error('the node is stopping'));
+  }
+
+  /** Call once the shards have stopped. */
+  close(): void {
+    this.stop();
+    for (const close of this.#channels) close();
+  }
+
+  readonly searchArchive = async (query: ArchiveQuery): Promise<ArchivePage<Message>> => {
+    const search = async () => searchArchive(this.#reader, await this.#heads('archive'), query);
+    // The second attempt covers objects that were replaced during the first.
+    return search()
+      .catch(search)
+      .catch((error) => Promise.reject(error instanceof CallboardError ? error : CallboardError.from(faultOf(error))));
+  };
+
+  async #handle(call: RemoteCall): Promise<unknown> {
+    this.#stopping.signal.throwIfAborted();
+    if (call.type === 'trim') return this.#writer.trim(call.head, call.offset);
+    if (call.type === 'find') return this.#reader.findTime(call.head, call.time);
+    if (call.type === 'sync')
+      return this.#uploads.run(MIB + UPLOAD_COPIES * Math.min(OBJECT_BYTES, call.backlogBytes), () =>
+        this.#writer.sync(call),
+      );
+    const records = await this.#reader.read(call.head, call.offset, call.bytesMax);
+    // Posting a view copies its whole buffer, unless that is shared.
+    return records.loan !== undefined || 2 * records.bytes.length > records.bytes.buffer.byteLength
+      ? records
+      : { ...records, bytes: new Uint8Array(records.bytes) };
+  }
+
+  async #heads(kind: RemoteKind): Promise<RemoteHead[]> {
+    return (await this.#broker.readDocuments(REMOTE_NAMESPACES[kind])).map(parseHead);
+  }
+
+  #writeHead({ kind, partition, version }: RemoteHead, json: string | null): Promise<number> {
+    return this.#broker.writeDocuments(REMOTE_NAMESPACES[kind], [{ key: String(partition), json, ifVersion: version }]);
+  }
+
+  async #cleanUp(): Promise<void> {
+    const { host, settings } = this.#broker;
+    for (let round = 0; ; round++) {
+      // Waiting for one interval lets the reads of these objects finish.
+      const obsolete = this.#obsolete.splice(0);
+      await sleep(settings['remote.intervalMs'], undefined, { ref: false });
+      if (this.#stopping.signal.aborted) return;
+      await mapConcurrently(obsolete, (key) => this.#store.delete(key)).catch(this.#warn);
+      if (host.isController()) await this.#sweep(round % ORPHAN_ROUNDS === 0).catch(this.#warn);
+    }
+  }
+
+  async #sweep(collectsOrphans: boolean): Promise<void> {
+    // The heads are read first, so a topic that is missing afterwards was deleted, and is not merely new.
+    const heads = [...(await this.#heads('tier')), ...(await this.#heads('archive'))];
+    if (heads.length === 0) return;
+    const { topics } = await this.#broker.ask<{ topics: Topic[] }>('metadata-cache/0', {
+      type: 'list',
+      withKept: true,
+    });
+    const existing = new Set(topics.map(({ id }) => id));
+    for (const head of heads) {
+      if (collectsOrphans) await this.#writer.collectOrphans(head).catch(this.#warn);
+      if (!existing.has(head.topic)) await this.#retire(head).catch(this.#warn);
+    }
+  }
+
+  /** A deleted topic's tier goes at once, and its archive when everything in it has expired. */
+  async #retire(head: RemoteHead): Promise<void> {
+    if (head.kind === 'archive' && head.root !== null) {
+      await this.#writer.expire(head);
+      return;
+    }
+    const emptied = { ...head, root: null };
+    const version = await this.#writeHead(head, JSON.stringify(emptied));
+    await mapConcurrently(await this.#store.list(head.folder), (name) => this.#store.delete(`${head.folder}/${name}`));
+    await this.#store.deleteTemporaries?.(head.folder, () => true);
+    await this.#store.delete(head.folder);
+    await this.#writeHead({ ...emptied, version }, null);
+  }
+
+  readonly #warn = (error: Error): void => {
+    if (!this.#stopping.signal.aborted)
+      this.#broker.host.logger.warn({ error: error.message }, 'failed to clean up the remote store');
+  };
+}
