@@ -20,7 +20,7 @@ import type { PartitionOutcomes } from '../shapes/common.ts';
 import type { TopicIdPartition } from '../topic-id-partition.ts';
 
 /** Identified by member id, or by instance id if the member id is empty. */
-interface LeavingMember {
+export interface LeavingMember {
   readonly member: string;
   readonly instance?: string;
 }

@@ -56,12 +56,12 @@ const partFields = {
   aborted: optional(parts<AbortedRecords>(pair(natural()))),
 };
 
-interface FetchedPart extends ValueOf<typeof partFields> {
+export interface FetchedPart extends ValueOf<typeof partFields> {
   /** Complete record batches. The first may start before the requested offset; the client skips those records. */
   readonly bytes: Uint8Array;
 }
 
-interface Fetched {
+export interface Fetched {
   /** How long the client must back off; if set, the reply has no records. */
   readonly throttleMs?: number;
   readonly session: number;

@@ -70,7 +70,7 @@ export interface ReceivedPart extends Pick<Acquired, 'messages'>, Partial<Pick<A
   readonly isNew?: boolean;
 }
 
-interface Received {
+export interface Received {
   readonly leaseMs: number;
   /** For a request with `reportsStarts`. */
   readonly deliveriesMax?: number;

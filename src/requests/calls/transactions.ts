@@ -33,7 +33,7 @@ export interface ProducerReport extends ProducerIdentity {
   readonly openSince: number;
 }
 
-interface Joining extends ProducerIdentity {
+export interface Joining extends ProducerIdentity {
   readonly transaction: string;
   readonly places: readonly TopicIdPartition[];
   /** Groups whose offsets the transaction will commit. */
@@ -42,7 +42,7 @@ interface Joining extends ProducerIdentity {
   readonly verify: boolean;
 }
 
-interface Marking extends ProducerIdentity {
+export interface Marking extends ProducerIdentity {
   readonly commit: boolean;
   readonly coordinatorEpoch: number;
   /** Protocol 2 markers carry a bumped epoch, so a marker with the open transaction's own epoch is stale. */
