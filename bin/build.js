@@ -1,6 +1,7 @@
 /** Builds dist/: ES modules for everything, and CommonJS entries for Jest and Node versions that cannot require them. */
 const { execFileSync } = require('node:child_process');
 const { cpSync, existsSync, readFileSync, rmSync, writeFileSync } = require('node:fs');
+const { availableParallelism } = require('node:os');
 const { dirname, isAbsolute, join, relative, sep } = require('node:path');
 
 // npx links a clone into its cache, and so runs `prepare`: npm 10 before every command, and npm 11 before the first.
@@ -23,7 +24,10 @@ const dist = join(root, 'dist');
 const commonjs = join(dist, 'cjs');
 const compiler = join(dirname(require.resolve('typescript/package.json')), 'bin', 'tsc');
 
-const tsc = (project) => execFileSync(process.execPath, [compiler, '-p', join(root, project)], { stdio: 'inherit' });
+// Each of the compiler's checkers repeats much of the work, so its default of four pays only with many cores.
+const checkers = ['--checkers', String(Math.min(4, Math.ceil(availableParallelism() / 2)))];
+const tsc = (project) =>
+  execFileSync(process.execPath, [compiler, '-p', join(root, project), ...checkers], { stdio: 'inherit' });
 
 rmSync(dist, { recursive: true, force: true });
 tsc('tsconfig.build.json');
