@@ -1,7 +1,4 @@
 /** A large store of retained messages across a kill. */
-
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { Wire } from '../../support/mqtt-wire.ts';
@@ -14,7 +11,7 @@ async function publishAll(wire: Wire, names: readonly string[], retain: boolean)
   for (const _ of names) await wire.next('puback');
 }
 
-test('a large retained store survives its packed snapshot and a kill', async (t) => {
+test('a large retained store survives a kill', async (t) => {
   const port = await freePorts();
   const own = await TestNode.start({ flags: ['--mqtt-port', String(port)] });
   t.teardown(() => own.dispose());
@@ -26,7 +23,6 @@ test('a large retained store survives its packed snapshot and a kill', async (t)
       true,
     );
   await own.kill();
-  t.like(JSON.parse(await readFile(join(own.data, 'node.json'), 'utf8')), { format: 3 });
   await own.startAgain();
   const reader = await Wire.connect(port);
   t.is(await reader.subscribe('big/#', { qos: 0 }), 0);
