@@ -74,6 +74,8 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   /** The connections whose `attach` waits for the other coordinators or the topic, each with its latest command. */
   readonly #attaching = new Map<string, AttachCommand>();
   readonly #routings = new Map<string, Routing>();
+  /** How many connections have lost their link, and may still return to their queues. */
+  #returning = 0;
   #startedAt: number | null = null;
   #isLoaded = false;
   /** The name of the session to which the next notes belong. */
@@ -237,10 +239,12 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     session.close(false);
     if (autoDeleted.length === 0 && !(role instanceof Primary && vhost.owned.has(connection))) return;
     const deadline = host.context.monotonic() + RECLAIM_MS;
+    this.#returning++;
     const check = (): void => {
       const isBack = this.#sessions.get(address.name)?.client.connection === connection;
       const mayReturn = host.context.monotonic() < deadline && metadata.cluster.nodes.get(address.node)?.alive === true;
       if (!isBack && (mayReturn || this.#attaching.has(connection))) return void host.after(RECLAIM_POLL_MS, check);
+      this.#returning--;
       for (const queue of autoDeleted) vhost.deleteIfUnused(queue);
       if (!isBack && role instanceof Primary) inSteps(host, this.#deleteOwned(vhost, connection));
     };
@@ -391,7 +395,7 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
   /** @param waiting the connections that have asked in time. After a failover, an attach may wait long for the secondaries. */
   #endReclaim(waiting: ReadonlySet<string>): void {
     const { host } = this.#environment;
-    if ([...waiting].some((connection) => this.#attaching.has(connection)))
+    if (this.#returning > 0 || [...waiting].some((connection) => this.#attaching.has(connection)))
       host.after(RECLAIM_POLL_MS, () => this.#endReclaim(waiting));
     else inSteps(host, this.#deleteUnclaimed());
   }

@@ -541,10 +541,10 @@ test("the messages for a banned user's bindings enter their queue exactly once, 
 });
 
 /** Its node is not that of the primary. */
-function remoteOwnerOf(queue: string) {
+function remoteOwnerOf(queue: string, user = ROOT) {
   const primary = `n${world.cluster.state.groupOf(coordinatorOfScope('/'))?.leader}`;
-  let client = connect(ROOT);
-  while (client.connection.host === primary) client = connect(ROOT);
+  let client = connect(user);
+  while (client.connection.host === primary) client = connect(user);
   return { primary, client: client.call('queue.declare', { queue, exclusive: true }) };
 }
 
@@ -557,11 +557,26 @@ test('an exclusive queue outlasts a failover in which its connection waits long 
   t.is(client.send(['queue.bind', { queue: 'waited', exchange: 'amq.topic' }]).outcome('queue.bind-ok'), 'ok');
 });
 
-test('an exclusive queue outlasts a lost link to the node of its connection', (t) => {
-  const { client, primary } = remoteOwnerOf('linked');
+function loseLink({ client, primary }: ReturnType<typeof remoteOwnerOf>): void {
   for (const node of world.cluster.nodes)
     for (const { router } of [primary, client.connection.host].includes(node.name) ? node.shards : [])
       router.endWatches((target) => target.node !== node.id, 'unreachable');
+}
+
+test('an exclusive queue outlasts a link that is lost just as the grace period of a failover ends', (t) => {
+  const owner = remoteOwnerOf('unlucky', world.addUser());
+  world.replaceCoordinators();
+  world.pass(9_000);
+  world.unavailable.add('attach');
+  loseLink(owner);
+  world.pass(3_000);
+  world.reset();
+  t.is(owner.client.send(['queue.bind', { queue: 'unlucky', exchange: 'amq.topic' }]).outcome('queue.bind-ok'), 'ok');
+});
+
+test('an exclusive queue outlasts a lost link to the node of its connection', (t) => {
+  const { client, primary } = remoteOwnerOf('linked');
+  loseLink({ client, primary });
   world.pass(12_000);
   t.is(client.send(['queue.bind', { queue: 'linked', exchange: 'amq.topic' }]).outcome('queue.bind-ok'), 'ok');
 });
