@@ -4,6 +4,7 @@ import { generate, type IPublishPacket, type Packet, parser, type QoS } from 'mq
 import { catalogAddress } from '../../../actors/catalog/contract.ts';
 import { id } from '../../../src/model/ids.ts';
 import { REASON } from '../../../src/protocols/mqtt/reasons.ts';
+import { RARE_HEARTBEATS } from '../../support/rare-heartbeats.ts';
 import { LATE_MAPPINGS } from '../../support/waits/mapping-cases.ts';
 import { PushWorld, ROOT } from '../../support/waits/push-world.ts';
 import { Connection } from '../cluster/connection.ts';
@@ -11,7 +12,7 @@ import { type Hello, MQTT_PORT, persistent } from '../mqtt/client.ts';
 import { mqtt } from '../mqtt/workload.ts';
 
 const test = anyTest.serial;
-const world = new PushWorld(mqtt);
+const world = new PushWorld({ ...mqtt, settings: { ...mqtt.settings, ...RARE_HEARTBEATS } });
 const FORMAT = { protocolVersion: 5 } as const;
 const ONE_AT_A_TIME = { properties: { sessionExpiryInterval: 3_600, receiveMaximum: 1 } };
 const clients: Client[] = [];

@@ -24,7 +24,6 @@ import { Run } from '../../simulation/cluster/run.ts';
 import type { ClusterWorkload } from '../../simulation/cluster/workload.ts';
 import { Broker } from '../../simulation/queues/broker.ts';
 import { batch } from '../kafka/requests.ts';
-import { RARE_HEARTBEATS } from '../rare-heartbeats.ts';
 
 /** Has every right. */
 export const ROOT = 'root';
@@ -59,7 +58,7 @@ export class PushWorld {
     Object.assign(EXTENSIONS, { [name]: this.#withHolds(EXTENSIONS[name] as ExtensionFactory) });
     this.cluster = new SimulatedCluster({
       seed: 1,
-      settings: { ...settings, ...RARE_HEARTBEATS },
+      settings,
       listeners,
       adjustInit: (init) => this.#withLogins(init),
     });
