@@ -1,5 +1,6 @@
 /** Shapes that several calls share: partitions, offsets, topics and assignments. */
 
+import type { Fault } from '../../model/faults.ts';
 import type { TopicPartitions as GroupPartitions } from '../../model/groups/group.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../model/ids.ts';
 import {
@@ -31,6 +32,7 @@ import {
   type TypeOf,
   text,
   textOrMap,
+  type ValueOf,
 } from './shape.ts';
 
 export const topicId = natural<TopicId>();
@@ -58,10 +60,12 @@ export const partitionOutcomes = parts(structOf({ ...partitionFields, fault: opt
 export type PartitionOutcomes = TypeOf<typeof partitionOutcomes>;
 
 /** For each requested partition, either these fields or its fault. */
-export const partitionResults = <F extends Fields>(fields: F) =>
-  parts(
-    byField('fault', structOf({ ...partitionFields, fault: faultShape }), structOf({ ...partitionFields, ...fields })),
-  );
+export function partitionResults<F extends Fields>(
+  fields: F,
+): Shape<readonly (TopicIdPartition & (ValueOf<F> | { readonly fault: Fault }))[]> {
+  const failed = structOf({ ...partitionFields, fault: faultShape });
+  return parts(byField('fault', failed, structOf({ ...partitionFields, ...fields }))) as never;
+}
 
 export const orFault = <T>(shape: Shape<T>) => byField('fault', structOf({ fault: faultShape }), shape);
 
