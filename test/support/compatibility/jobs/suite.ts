@@ -167,7 +167,10 @@ export const EVERY_STATE = {
 const timersOf =
   (afterLease: string): Check =>
   async (t, jobs, client) => {
-    t.deepEqual((await runAll(jobs, 4)).sort(), ['delayed #1', 'retrying #2', 'tick #1', afterLease].sort());
+    // With the recorded lease of 3 s, a job would run twice if a busy machine stalled this thread.
+    await until(async () => (await jobs.counts()).running === 0);
+    const patient = client.jobs(jobs.name, { settings: { leaseMs: '1min' } });
+    t.deepEqual((await runAll(patient, 4)).sort(), ['delayed #1', 'retrying #2', 'tick #1', afterLease].sort());
     t.like(await jobs.counts(), { delayed: 0, retrying: 0, running: 0, completed: 4 });
     t.like(await client.admin().repeats.list(), [{ topic: 'timers', name: 'hourly' }, undefined]);
   };
