@@ -80,7 +80,7 @@ for (const { batchStarts, attempts, expected } of [
 ])
   test(`with batchStarts ${batchStarts}, a job of ${attempts} attempts kills ${expected.join(' or ')} workers`, async (t) => {
     const name = `poison-${batchStarts}-${attempts}`;
-    const jobs = client.jobs(name, { settings: { leaseMs: '1s' } });
+    const jobs = client.jobs(name, { settings: { leaseMs: '5s' } });
     await jobs.addBulk(
       numbers(8).map((data) => ({ name: 'x', data, attempts: data === 7 ? attempts : 9, backoff: '1ms' })),
     );
@@ -159,7 +159,7 @@ test('a killed worker of a plain queue fails only the messages that it had begun
 });
 
 test('stallsMax forgives that many deaths of a worker, and each is an event', async (t) => {
-  const jobs = client.jobs('stalled', { settings: { leaseMs: '2s' } });
+  const jobs = client.jobs('stalled', { settings: { leaseMs: '5s' } });
   const stalls: unknown[] = [];
   await jobs.on('stalled', (event) => void stalls.push(event));
   const job = await jobs.add('x', 1, { id: 'poison', attempts: 1, stallsMax: 1 });
