@@ -17,6 +17,8 @@ import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { SharedRecord } from '../../src/model/metadata/shared-metadata.ts';
 import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts';
 import type { RestoredTopic } from '../../src/model/operations/backup.ts';
+import type { Starts } from '../../src/model/operations/shortened-retention.ts';
+import type { RetentionUndo } from '../../src/model/operations/undo.ts';
 import type { Topic, TopicSettings } from '../../src/model/topics/topic.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../src/model/topics/topic-defaults.ts';
 
@@ -53,6 +55,8 @@ export type CatalogRequest =
   | { readonly type: 'undo'; readonly request: number; readonly step: UndoStep }
   /** → `documentsWritten` */
   | { readonly type: 'undoRetention'; readonly request: number; readonly id: string; readonly validateOnly: boolean }
+  /** → `documentsWritten` */
+  | { readonly type: 'empty'; readonly request: number; readonly entry: RetentionUndo; readonly starts: Starts }
   /** → `restored` */
   | { readonly type: 'restore'; readonly request: number; readonly step: RestoreStep; readonly validateOnly: boolean }
   /** → `clusterChanged`. A standalone node refuses it. */

@@ -18,7 +18,7 @@ import { checkProtectedChange, checkProtectedDefaults } from '../../src/core/cat
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import { decideRestore, portableRecords } from '../../src/core/catalog/restore.ts';
 import { decideRetentionUndo } from '../../src/core/catalog/retention-undo.ts';
-import { withRetention } from '../../src/core/catalog/shortened-retention.ts';
+import { decideEmptying, withRetention } from '../../src/core/catalog/shortened-retention.ts';
 import { withTopicDocuments } from '../../src/core/catalog/topic-documents.ts';
 import { decideTopicUndo } from '../../src/core/catalog/topic-undo.ts';
 import { decideUndoStep } from '../../src/core/catalog/undo.ts';
@@ -96,6 +96,11 @@ function decideRecords(
   const { request } = message;
   const single = (record: Result<CatalogRecord>, response: Decision['response']): Result<Decision> =>
     record.ok ? ok({ records: [record.value], response }) : record;
+  const ofEntries = (records: Result<readonly CatalogRecord[]>): Result<Decision> => {
+    const version = (): number => catalog.shared.documents.version(UNDO_DOCUMENTS);
+    const response = (): CatalogResponse => ({ type: 'documentsWritten', request, version: version() });
+    return records.ok ? ok({ records: records.value, response }) : records;
+  };
   switch (message.type) {
     case 'producer': {
       const records = catalog.freeProducers === 0 ? [decideProducers(catalog, now)] : [];
@@ -124,18 +129,11 @@ function decideRecords(
       }));
     }
     case 'undo':
-    case 'undoRetention': {
-      const records =
-        message.type === 'undo'
-          ? decideUndoStep(catalog, message.step)
-          : decideRetentionUndo(catalog, message.id, defaults);
-      if (!records.ok) return records;
-      const version = (): number => catalog.shared.documents.version(UNDO_DOCUMENTS);
-      return ok({
-        records: records.value,
-        response: () => ({ type: 'documentsWritten', request, version: version() }),
-      });
-    }
+      return ofEntries(decideUndoStep(catalog, message.step));
+    case 'undoRetention':
+      return ofEntries(decideRetentionUndo(catalog, message.id, defaults));
+    case 'empty':
+      return ofEntries(decideEmptying(catalog, message.entry, message.starts));
     case 'topicUndo': {
       const change = decideTopicUndo(catalog, message.step);
       if (!change.ok) return change;

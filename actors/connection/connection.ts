@@ -470,6 +470,7 @@ class Connection implements Actor<Inbox>, Writer, LoginOwner, FrameOwner, Produc
         return principal && this.#services.security.allowance(principal);
       },
       denyRead: (topic) => this.#login.denyRead(topic),
+      askSecurity: (request, done) => this.#login.askSecurity(request, done),
       polls: (topic) => {
         const { user } = this.#login;
         if (user !== undefined && this.protocol !== 'http')

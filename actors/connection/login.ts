@@ -3,7 +3,7 @@ import type { Context } from '../../runtime/actor.ts';
 import type { Action, Origin, Principal, Resource, SaslMechanism } from '../../src/model/access/access.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
-import { type AccessReply, isAccessRequest } from '../../src/requests/calls/access.ts';
+import type { AccessReply, AccessRequest } from '../../src/requests/calls/access.ts';
 import type { ControlRequest, RequestOf } from '../../src/requests/request.ts';
 import type { SessionAccess } from '../../src/requests/session-access.ts';
 import { type Continuation, resume } from '../messaging/continuation.ts';
@@ -113,13 +113,18 @@ export class Login implements SessionAccess {
 
   #guard(principal: Principal, request: ControlRequest, done: Done): void {
     this.#used = true;
-    guardRequest(this.#security, principal, request, done, (permitted, respond) => {
-      if (!isAccessRequest(permitted)) return this.#owner.execute(permitted, respond);
-      this.#context.when<Result<AccessReply>>(
-        (finish) => this.#security.execute(permitted, { ...this.#origin, ...principal }, finish),
-        (result) => resume(() => (result.ok ? respond(result.value, NO_HOLDS) : refuse(respond, result.fault))),
-      );
-    });
+    guardRequest(this.#security, principal, request, done, (permitted, respond) =>
+      this.#owner.execute(permitted, respond),
+    );
+  }
+
+  /** For a request that has passed the guard. */
+  askSecurity(request: AccessRequest, done: Done): void {
+    const caller = { ...this.#origin, ...(this.#principal as Principal) };
+    this.#context.when<Result<AccessReply>>(
+      (finish) => this.#security.execute(request, caller, finish),
+      (result) => resume(() => (result.ok ? done(result.value, NO_HOLDS) : refuse(done, result.fault))),
+    );
   }
 
   #hold(...request: Parameters<LoginOwner['execute']>): void {

@@ -15,6 +15,9 @@ export function* wait<T = void>(begin: Step<T>): Task<T> {
   return (yield begin) as T;
 }
 
+/** A task that has its outcome at once. */
+export const done = <T>(outcome: T): Task<T> => wait((resume) => resume(outcome));
+
 /** {@link Asker.ask} as a step of a task. */
 export const ask = <To extends Message, Reply extends Answer>(
   actor: Asker,

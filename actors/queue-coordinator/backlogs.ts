@@ -141,6 +141,7 @@ class BacklogCount {
     const amqp: Dependent[] = [];
     const popGroups: string[] = [];
     const parts: StartedPart[] = [];
+    let protectedAmqpQueue: string | undefined;
     const withheld = this.#withheldRetained();
     const hasTotals = this.#hasAllInSpans(MQTT_EXTENSION);
     const sessions = {
@@ -175,6 +176,7 @@ class BacklogCount {
       if (extension !== MQTT_EXTENSION) {
         const isReader = unconsumed > 0 || topicNames.has(extensions.get(extension)?.topicOf?.(queue) ?? '');
         if (isReader) amqp.push({ ...holderOf(this.#engine, queue), unconsumed });
+        if (unconsumed > 0 && extensions.get(extension)?.isProtected?.(queue)) protectedAmqpQueue = amqp.at(-1)?.name;
       } else if (unconsumed > 0 && ref.name !== RETAINED_QUEUE.name) {
         sessions.consumers++;
         sessions.unconsumed += unconsumed;
@@ -189,7 +191,14 @@ class BacklogCount {
         .map((queue) => ({ ...holderOf(this.#engine, queue), unconsumed: this.count(queue) }))
         .filter(({ unconsumed }) => unconsumed > 0),
     ];
-    return { dependents, lowest: [...this.#lowest], popGroups, parts, isEstimate: this.#isEstimate };
+    return {
+      dependents,
+      lowest: [...this.#lowest],
+      popGroups,
+      parts,
+      isEstimate: this.#isEstimate,
+      protectedAmqpQueue,
+    };
   }
 
   /** The queues that read a topic of the query until it was deleted, and still exist. */

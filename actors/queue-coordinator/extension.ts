@@ -300,6 +300,7 @@ export interface QueueExtension<Entry = unknown, Command = unknown> extends Dead
   routed?(): void;
   /** The name of the topic for which an own queue's relocated messages count, if that is an app's. */
   topicOf?(queue: QueueHandle): string;
+  isProtected?(queue: QueueHandle): boolean;
   /** The copies of apps' messages that the extension keeps outside their topics. */
   storedCopies?(): TopicSizes;
   /** Visits the objects that have a recorded user. */

@@ -70,7 +70,7 @@ export function changeTopic(context: RequestContext, request: ChangeRequest, don
     refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
     return;
   }
-  if (request.call === 'deleteTopic')
+  if (request.call === 'deleteTopic' && !request.validateOnly)
     runTask(keepingOf(context, request), (keep) => submit(context, request, done, keep && { keep }));
   else if (request.call !== 'alterTopic' || request.validateOnly || !namesMapping(request))
     submit(context, request, done);
@@ -168,14 +168,14 @@ function usersOf(context: RequestContext, request: RequestOf<'createTopic'> | Re
 }
 
 function changeOf(request: ChangeRequest): CatalogCall {
-  const { call, principal: _, ...fields } = { principal: undefined, ...request };
+  const { call, principal: _, seen: __, ...fields } = { principal: undefined, seen: undefined, ...request };
   switch (request.call) {
     case 'createTopic':
       return { ...(fields as Omit<RequestOf<'createTopic'>, 'call'>), type: 'create', onDemand: false };
     case 'alterTopic':
       return { ...(fields as Omit<RequestOf<'alterTopic'>, 'call'>), type: 'alter' };
     case 'deleteTopic':
-      return { type: 'remove', name: request.name };
+      return { type: 'remove', name: request.name, validateOnly: request.validateOnly === true };
   }
 }
 
@@ -196,7 +196,8 @@ export function defaultsCall(
       done({ call: 'defaults', altered, throttles: listThrottles(context.metadata.documents, RATES) }, NO_HOLDS),
     );
   else {
-    const alter = { type: 'alterDefaults', change: asked.change, validateOnly: asked.validateOnly } as const;
+    const { change, validateOnly = false, undo } = asked;
+    const alter = { type: 'alterDefaults', change, validateOnly, ...(undo && { undo }) } as const;
     changeSettings(context, alter, done, () => done({ call: 'alterDefaults' }, NO_HOLDS));
   }
 }

@@ -98,11 +98,12 @@ export function offsets(context: RequestContext, request: RequestOf<'offsets'>, 
   );
 }
 
-export function deleteRecords(context: RequestContext, { parts: asked }: RequestOf<'deleteRecords'>, done: Done): void {
+/** A dry run trims at offset 0, which changes nothing and meets the same refusals. */
+export function deleteRecords(context: RequestContext, request: RequestOf<'deleteRecords'>, done: Done): void {
   askEach(
     context,
-    asked,
-    ({ before }) => ({ type: 'trim', offset: before }),
+    request.parts,
+    ({ before }) => ({ type: 'trim', offset: request.validateOnly ? id(0) : before }),
     ({ begin }: Trimmed) => ({ begin }),
     (parts) => done({ call: 'deleteRecords', parts }, NO_HOLDS),
   );

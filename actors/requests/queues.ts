@@ -1,8 +1,7 @@
 /** Finds the coordinators that a queue request is for. */
 
 import { stateRefusal, unreadRefusal } from '../../src/model/components/ownership.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
-import { queueProtection } from '../../src/model/operations/protection.ts';
+import { fault } from '../../src/model/faults.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import { type CoordinatorTraces, TRACE_COMMAND } from '../../src/model/queues/trace.ts';
 import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.ts';
@@ -19,10 +18,7 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
   const rightsVersion = context.security.version;
   const target = request.call === 'removeMessages' ? request.moveTo : undefined;
   const { documents } = context.metadata;
-  const refusal =
-    target === undefined
-      ? protectionOf(context, request)
-      : (unreadRefusal(documents, target) ?? stateRefusal(documents, target));
+  const refusal = target === undefined ? null : (unreadRefusal(documents, target) ?? stateRefusal(documents, target));
   if (refusal !== null) refuse(done, refusal);
   else if (request.call === 'listQueues') list(context, request, done);
   else if (request.call === 'queueCommand' && request.extension === TRACE_COMMAND) trace(context, request, done);
@@ -43,12 +39,6 @@ export function queueCall(context: RequestContext, request: QueueRequest, done: 
       withOrigin(context, request),
       respond,
     );
-}
-
-function protectionOf({ metadata }: RequestContext, request: QueueRequest): Fault | null {
-  if ((request.call !== 'purgeQueue' && request.call !== 'deleteQueue') || 'extension' in request.queue) return null;
-  const consequence = `it cannot be ${request.call === 'purgeQueue' ? 'purged' : 'deleted'}`;
-  return queueProtection(metadata.documents, request.queue.name, consequence);
 }
 
 /** The client does not wait for it, so it is not repeated after a move either. */

@@ -9,18 +9,20 @@ import type { AmqpOptions } from '../../src/model/amqp/options.ts';
 import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import type { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import type { RecordOrigin } from '../../src/model/components/plugins.ts';
-import { type Fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/metadata/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { Topic } from '../../src/model/topics/topic.ts';
 import { FEW_PARTITIONS } from '../../src/requests/call.ts';
+import type { AccessRequest } from '../../src/requests/calls/access.ts';
 import type { NodeResources } from '../../src/requests/monitoring.ts';
 import type { CallName, Reply, ReplyOf, Request } from '../../src/requests/request.ts';
 import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
-import { type Task, wait } from '../messaging/task.ts';
+import { runTask, type Task, wait } from '../messaging/task.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { PoolCalls } from './pool-calls.ts';
 import type { ConnectionSecurity } from './security.ts';
@@ -95,6 +97,8 @@ export interface RequestSource {
   polls?(topic: TopicId): void;
   /** Returns the reason if the client may not read the topic now. */
   denyRead?(topic: TopicId): Fault | null;
+  /** Passes a request to the security service, which needs to know how the client has connected. */
+  askSecurity?(request: AccessRequest, done: Done): void;
 }
 
 export interface RequestContext extends RequestServices, RequestSource {
@@ -159,6 +163,34 @@ export function respondTo(done: Done): (result: Result<Reply>) => void {
 /** Converts what a handler has passed to its `Done` back to a result. */
 export const resultOf = <Call extends CallName>(reply: Reply | null): Result<ReplyOf<Call>> =>
   reply?.call === 'refused' ? { ok: false, fault: reply.fault } : ok(reply as ReplyOf<Call>);
+
+export type Handler<R> = (context: RequestContext, request: R, done: Done) => void;
+
+/** Runs a handler as a step of a task. */
+export function* handle<const R extends Request>(
+  context: RequestContext,
+  handler: NoInfer<Handler<R>>,
+  request: R,
+): Task<Result<ReplyOf<R['call']>>> {
+  return resultOf<R['call']>(yield* wait<Reply | null>((resume) => handler(context, request, resume)));
+}
+
+/** The handler that runs a task. */
+export const handlerOf =
+  <R>(task: (context: RequestContext, request: R) => Task<Result<Reply>>): Handler<R> =>
+  (context, request, done) =>
+    runTask(task(context, request), respondTo(done));
+
+export function accessCall({ askSecurity }: RequestContext, request: AccessRequest, done: Done): void {
+  if (askSecurity) askSecurity(request, done);
+  else refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
+}
+
+export const topicNamed = ({ topics }: RequestContext, name: string): Task<Result<Topic>> =>
+  wait((resume) => topics.byName(name, false, resume));
+
+export const pause = ({ actor, monotonic }: RequestContext, ms: number): Task =>
+  wait((resume) => void actor.alarm(monotonic() + ms, resume));
 
 /** The values of all results, or the first fault. */
 export const allOk = <T>(results: readonly Result<T>[]): Result<T[]> =>

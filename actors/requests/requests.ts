@@ -7,35 +7,42 @@ import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import { fault } from '../../src/model/faults.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/calls/access.ts';
-import { type ControlRequest, hasLargeResponse, needsMetadata, type RequestOf } from '../../src/requests/request.ts';
+import {
+  type ControlRequest,
+  type DestructiveCallName,
+  hasLargeResponse,
+  isDestructive,
+  needsMetadata,
+  type RequestOf,
+} from '../../src/requests/request.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { freshUuid } from '../uuid.ts';
-import { amqpCall } from './amqp.ts';
 import { backupCall } from './backups.ts';
 import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
 import { clusterCall } from './cluster.ts';
-import { delegations } from './delegations.ts';
 import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
+import { destructiveCall } from './destruction/index.ts';
 import { Fetches } from './fetches.ts';
 import { LargeResponses } from './large-responses.ts';
 import { whenLoaded } from './loaded.ts';
 import { findMessages } from './lookup.ts';
 import { mirrorSourceCall } from './mirror-source.ts';
-import { mirrorCall } from './mirrors.ts';
 import { mqttCall } from './mqtt.ts';
 import { listQueuesCall } from './named-queues/added-partitions.ts';
 import { namedQueueCall } from './named-queues/calls.ts';
 import { node } from './node.ts';
-import { catalogLog, deleteRecords, describeProducers, describeTopic, markTransaction, offsets } from './partitions.ts';
-import { checkActorsCall, connectorsCall, pluginsCall, scheduleIntercepted } from './plugins.ts';
+import { catalogLog, describeProducers, describeTopic, markTransaction, offsets } from './partitions.ts';
+import { connectorsCall, scheduleIntercepted } from './plugins.ts';
 import { PoolCalls } from './pool-calls.ts';
 import { queueCall } from './queues.ts';
 import { ClientQuotas, quotaCall } from './quotas.ts';
 import {
+  accessCall,
   chargeInFlight,
   type Done,
+  type Handler,
   NO_HOLDS,
   partitionCountOf,
   type RequestContext,
@@ -49,19 +56,17 @@ import { settingsCall } from './settings.ts';
 import { Topics } from './topics.ts';
 import { endTransaction, inspectTransaction, joinTransaction, openProducer, transactions } from './transactions.ts';
 import { undoableGroupCall } from './undo/offsets.ts';
-import { undoCall } from './undo/undo.ts';
 
 type MetadataChange = Extract<MetadataResponse, { readonly type: 'topicChanged' | 'topicGone' }>;
 /** Messages that the owning actor must pass to {@link Requests.receive}. */
 export type RequestsMessage = MetadataChange | Down | Continuation;
 
 type Forwarded = Exclude<ControlRequest, RequestOf<'fetch'>>;
-type Handled = Exclude<Forwarded['call'], AccessRequest['call'] | 'authenticate' | 'throttle'>;
-type Handler<Call> = (context: RequestContext, request: Forwarded & { readonly call: Call }, done: Done) => void;
+type Handled = Exclude<Forwarded['call'], DestructiveCallName | AccessRequest['call'] | 'authenticate' | 'throttle'>;
 
-const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
+/** The destructive calls have their steps in destruction/ instead. */
+const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   offsets,
-  deleteRecords,
   describeTopic,
   catalogLog,
   markTransaction,
@@ -71,11 +76,8 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   previewDeleteTopics: previewCall,
   previewAlterTopic: previewCall,
   previewAlterSettings: previewCall,
-  undo: undoCall,
   resolve,
   createTopic: changeTopic,
-  alterTopic: changeTopic,
-  deleteTopic: changeTopic,
   openProducer,
   joinTransaction,
   endTransaction,
@@ -84,26 +86,18 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   quotas: quotaCall,
   alterQuota: quotaCall,
   defaults: defaultsCall,
-  alterDefaults: defaultsCall,
   schedule: scheduleIntercepted,
   repeat: scheduleIntercepted,
   prepareMessage: scheduleIntercepted,
   defineQueue: namedQueueCall,
   queueDefinitions: namedQueueCall,
-  dropQueue: namedQueueCall,
   receive: namedQueueCall,
   shareSession: namedQueueCall,
   limitGroup: namedQueueCall,
-  delegations,
-  amqp: amqpCall,
   describeCluster: clusterCall,
-  changeCluster: clusterCall,
   clusterTree: clusterCall,
   routes: clusterCall,
   connectors: connectorsCall,
-  plugins: pluginsCall,
-  checkActors: checkActorsCall,
-  mirror: mirrorCall,
   mirrorSource: mirrorSourceCall,
   acquire: queueCall,
   settle: queueCall,
@@ -111,43 +105,33 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   releaseLeases: queueCall,
   declareQueue: queueCall,
   describeQueue: queueCall,
-  deleteQueue: queueCall,
-  purgeQueue: queueCall,
-  resetQueue: queueCall,
   unparkQueue: queueCall,
   peekQueue: queueCall,
   browseQueue: queueCall,
-  changeMessage: queueCall,
   findJobs: queueCall,
   countJobs: queueCall,
   addJobs: queueCall,
   confirmJobs: queueCall,
   awaitJobs: queueCall,
-  removeMessages: queueCall,
   bind: queueCall,
   unbind: queueCall,
   enqueue: queueCall,
   listQueues: listQueuesCall,
   queueCommand: queueCall,
   settings: settingsCall,
-  alterSettings: settingsCall,
   backup: backupCall,
   readLog: backupCall,
   restore: backupCall,
   appendAt: backupCall,
-  cancelScheduled: schedulingCall,
   reschedule: schedulingCall,
   listScheduled: schedulingCall,
   countScheduled: schedulingCall,
-  removeRepeat: schedulingCall,
   listRepeats: schedulingCall,
   resolveMessage: schedulingCall,
   claimChecks: schedulingCall,
   mqttSessions: mqttCall,
   mqttSession: mqttCall,
-  deleteMqttSession: mqttCall,
   mqttRetained: mqttCall,
-  deleteMqttRetained: mqttCall,
   heartbeat: groupCallWithRocketmq,
   joinGroup: groupCallWithRocketmq,
   syncGroup: groupCallWithRocketmq,
@@ -157,15 +141,12 @@ const HANDLERS: { readonly [Call in Handled]: Handler<Call> } = {
   commitOffsets: undoableGroupCall,
   commitInTransaction: groupCallWithRocketmq,
   committed: groupCallWithRocketmq,
-  dropOffsets: undoableGroupCall,
-  resetGroup: undoableGroupCall,
   groups: groupCallWithRocketmq,
   alteredGroups: groupCallWithRocketmq,
   describeGroup: groupCallWithRocketmq,
   inspectGroup: undoableGroupCall,
   groupSettings: groupCallWithRocketmq,
   alterGroup: groupCallWithRocketmq,
-  deleteGroup: undoableGroupCall,
   shareHeartbeat: groupCallWithRocketmq,
   describeShareGroup: groupCallWithRocketmq,
   topics,
@@ -292,12 +273,14 @@ export class Requests {
   }
 
   #forward(request: Forwarded, done: Done): void {
-    if (request.call === 'authenticate' || isAccessRequest(request))
+    if (request.call === 'authenticate')
       refuse(done, fault('UNKNOWN_CALL', `${request.call} needs the security service`));
     else if (request.call === 'throttle')
       this.quotas.settle((throttleMs) => done({ call: 'throttle', throttleMs }, NO_HOLDS));
     else if (!this.#context.metadata.loaded && needsMetadata(request))
       whenLoaded(this.#context, done, () => this.#forward(request, done));
-    else (HANDLERS[request.call] as Handler<Handled>)(this.#context, request, done);
+    else if (isDestructive(request)) destructiveCall(this.#context, request, done);
+    else if (isAccessRequest(request)) accessCall(this.#context, request, done);
+    else (HANDLERS[request.call] as Handler<Forwarded>)(this.#context, request, done);
   }
 }

@@ -90,8 +90,7 @@ function* retentionFacts(
     starts[topicId] = [before, after];
   }
   const stored = partitions.filter(({ topic }) => kept.has(topics.get(topic) as Topic));
-  const isEmpty = lengthOf(stored) === 0 && stored.length === [...kept.keys()].flatMap((one) => one.partitions).length;
-  if (kept.size === 0 || (isEmpty && call.undo === undefined)) return { starts };
+  if (kept.size === 0) return { starts };
 
   const { deleted, effects } = yield* ofRetention(new Survey(context), [...kept]);
   const user = context.principal?.()?.user;

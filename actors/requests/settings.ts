@@ -36,7 +36,7 @@ export function settingsCall(
 function alterDefaults(
   context: RequestContext,
   { defaults: settings }: SettingsPlan,
-  { validateOnly, undo }: RequestOf<'alterSettings'>,
+  { validateOnly = false, undo }: RequestOf<'alterSettings'>,
   done: Done,
   then: () => void,
 ): void {

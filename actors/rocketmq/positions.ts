@@ -155,7 +155,7 @@ export function* positionsOf({ session }: Caller, group: string): Task<Map<strin
 
 /** @param offset one that was read or committed after the queue was described. */
 export function* advance({ session }: Caller, { queue, id, start }: PopQueue, offset: number): Task {
-  if (offset > start) yield* session.call({ call: 'resetQueue', queue, to: offset, advances: id });
+  if (offset > start) yield* session.call({ call: 'resetQueue', queue, to: offset, advances: id, isRoutine: true });
 }
 
 /** Commits an offset, and moves the group's POP queue there. If only that fails, the next commit or pop makes up for it. */
@@ -176,7 +176,7 @@ function* follow(caller: Caller, popped: PopQueue, offset: number): Task {
   if (offset >= start) return yield* advance(caller, popped, offset);
   const poppers = yield* askRegistry(session, { type: 'list', roster: `pop:${queue.name} ${queue.topic}` });
   if (poppers.every(({ clientId }) => clientId === session.memberships.connectionId))
-    yield* session.call({ call: 'resetQueue', queue, to: offset });
+    yield* session.call({ call: 'resetQueue', queue, to: offset, isRoutine: true });
 }
 
 /** Also ends the leases and retries of POP consumers. Once the offsets are committed, it needs no further right. */
@@ -184,7 +184,8 @@ export function* reset(caller: Caller, group: string, positions: readonly Positi
   const { session } = caller;
   function* resetQueue(position: Position): Task {
     const popped = yield* popQueueAt(caller, group, position);
-    if (popped !== null) yield* session.call({ call: 'resetQueue', queue: popped.queue, to: position.offset });
+    if (popped !== null)
+      yield* session.call({ call: 'resetQueue', queue: popped.queue, to: position.offset, isRoutine: true });
   }
   yield* commit(caller, group, positions);
   yield* all(positions.map((position) => acrossLeaders(session, () => resetQueue(position))));

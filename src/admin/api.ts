@@ -11,6 +11,7 @@ import { CLUSTER } from '../model/access/access.ts';
 import type { Impact } from '../model/operations/impact.ts';
 import type { Broker } from './broker.ts';
 import type { Core } from './core.ts';
+import { type Run, runOf } from './dry-run.ts';
 import { schemaError } from './errors.ts';
 import type { Access, Operation } from './openapi.ts';
 import { RegistryStore } from './schemas/store.ts';
@@ -50,6 +51,8 @@ type AddRoute = <Path extends string, Query extends TProperties, Body extends TP
     readonly body: Static<TObject<Body>>;
     /** Absent on a public route. */
     readonly session: Session;
+    /** For a route that has the field `dryRun`. */
+    readonly run: Run;
     readonly request: FastifyRequest;
     readonly reply: FastifyReply;
   }) => Promise<unknown>,
@@ -155,10 +158,15 @@ export class Api {
           if (access !== 'public') this.#sessions.set(request, await this.sessionOf(request, reply, access));
         },
         handler: async (request, reply) => {
+          const given = {
+            query: validated<{ dryRun?: boolean }>('query', query, request.query),
+            body: validated<{ dryRun?: boolean }>('body', body, (rawBody ? undefined : request.body) ?? {}),
+          };
           const input = {
             params: request.params as never,
-            query: validated('query', query, request.query),
-            body: validated('body', body, (rawBody ? undefined : request.body) ?? {}),
+            query: given.query,
+            body: given.body,
+            run: runOf(request, reply, given.query.dryRun === true || given.body.dryRun === true),
             session: this.#sessions.get(request) as Session,
             request,
             reply,

@@ -1,13 +1,31 @@
 /** The field `dryRun` of the routes that drop or repeat messages. A DELETE has it in its query, and others in their body. */
 import { Type } from '@sinclair/typebox';
-import type { Impact } from '../model/operations/impact.ts';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { DestructiveOptions } from '../client/operation.ts';
+import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
 
 export const DRY_RUN = {
   dryRun: Type.Boolean({ default: false, description: 'Return the impact, and change nothing.' }),
 };
 
-/** The part of a response that tells what the request did, or would do. */
-export const reporting = (impact: Impact, { dryRun }: { dryRun: boolean }): { impact: Impact; dryRun?: boolean } => ({
-  impact,
-  ...(dryRun && { dryRun }),
-});
+export const SEEN_HEADER = 'callboard-seen';
+
+export interface Run {
+  /** For the client's destructive method. */
+  readonly options: DestructiveOptions;
+  /** The part of the response that tells what the request did, or would do. By default, what that method has reported. */
+  report(impact?: Impact): { impact: Impact; dryRun?: boolean };
+}
+
+/** What a dry run has seen goes out and comes back in a header, like the id of an undo, because many responses have no body. */
+export function runOf(request: FastifyRequest, reply: FastifyReply, dryRun: boolean): Run {
+  let reported = NO_IMPACT;
+  const onImpact = (impact: Impact, seen: string | undefined): void => {
+    reported = impact;
+    if (seen !== undefined) reply.header(SEEN_HEADER, seen);
+  };
+  return {
+    options: { dryRun, seen: request.headers[SEEN_HEADER]?.toString(), onImpact },
+    report: (impact = reported) => ({ impact, ...(dryRun && { dryRun }) }),
+  };
+}

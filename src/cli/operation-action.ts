@@ -1,26 +1,48 @@
-/** The common shape of the commands that run an operation: `--dry-run`, one connection, and the printed impact. */
+/** The common shape of the destructive commands: `--dry-run`, one connection, and the printed impact. */
 import type { Command } from 'commander';
 import type { Client } from '../client/client.ts';
-import type { Run } from '../client/operations/operation.ts';
-import { withTimedClient, withTimeout } from './client.ts';
+import type { DestructiveOptions } from '../client/operation.ts';
+import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
+import { type RequestLimits, withTimedClient, withTimeout } from './client.ts';
 import type { CommandContext } from './command.ts';
 import { type DryRunOption, type Outcome, printOutcome, withDryRun } from './impact.ts';
 
-export type OperationWork = (client: Client, run: Run) => Promise<Outcome>;
+/** `run` has the options for the client's destructive method, and `impact` then returns what that has reported. */
+export type OperationWork = (
+  client: Client,
+  run: DestructiveOptions,
+  impact: () => Impact,
+) => Promise<Omit<Outcome, 'impact'> & Partial<Outcome>>;
 
-/** @param prepare takes the command's arguments and options. It runs before connecting, so usage errors come first. */
+/** Runs the work and prints its outcome. */
+async function runOperation(
+  context: CommandContext,
+  self: Command,
+  client: Client,
+  limits: RequestLimits,
+  work: OperationWork,
+): Promise<void> {
+  let impact = NO_IMPACT;
+  const onImpact = (reported: Impact): void => {
+    impact = reported;
+  };
+  const outcome = await work(client, { ...limits, dryRun: self.opts<DryRunOption>().dryRun, onImpact }, () => impact);
+  printOutcome(context, self, { impact, ...outcome });
+}
+
+/**
+ * @param prepare takes the command's arguments and options. It runs before connecting, so usage errors come first. It
+ * returns a list for a command that takes several names.
+ */
 export function operationAction<Arguments extends unknown[]>(
   context: CommandContext,
   self: Command,
-  prepare: (...given: Arguments) => OperationWork,
+  prepare: (...given: Arguments) => OperationWork | OperationWork[] | Promise<OperationWork[]>,
 ): Command {
   return withTimeout(withDryRun(self)).action(async (...given) => {
-    const work = prepare(...(given as Arguments));
-    const { dryRun } = self.opts<DryRunOption>();
-    printOutcome(
-      context,
-      self,
-      await withTimedClient(self, context, (client, limits) => work(client, { dryRun, limits })),
-    );
+    const works = [await prepare(...(given as Arguments))].flat();
+    await withTimedClient(self, context, async (client, limits) => {
+      for (const work of works) await runOperation(context, self, client, limits, work);
+    });
   });
 }

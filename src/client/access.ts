@@ -2,10 +2,12 @@
 
 import type { AclRule, Ban, TopicMode } from '../model/access/access.ts';
 import type { DelegationReport, Findings } from '../model/access/delegations.ts';
+import type { Impact } from '../model/operations/impact.ts';
 import type { AuditEntry, TopicAccess, UserDescription, UserOptions } from '../requests/calls/access.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
-import { CALL_OPTIONS, checkOptions } from './option-check.ts';
+import { type DestructiveOptions, operate } from './operation.ts';
+import { CALL_OPTIONS, checkOptions, LENIENT_DESTRUCTIVE_OPTIONS } from './option-check.ts';
 
 export type { UserOptions };
 
@@ -54,9 +56,9 @@ export class Access {
   }
 
   /** Also deletes the user's rules. @throws UNKNOWN_USER */
-  async deleteUser(name: string, options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.deleteUser()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'deleteUser', name }, options);
+  async deleteUser(name: string, options?: DestructiveOptions): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'access.deleteUser()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    return (await operate(this.#connection, { call: 'deleteUser', name }, options)).impact;
   }
 
   /** Lists the ACL rules. */
@@ -72,10 +74,10 @@ export class Access {
   }
 
   /** Returns how many of the rules existed. */
-  async removeRules(rules: readonly RuleOptions[], options?: CallOptions): Promise<number> {
-    checkOptions(this.#connection.reporter, 'access.removeRules()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'alterAcls', add: [], remove: rules.map(withDefaults) }, options))
-      .removed;
+  async removeRules(rules: readonly RuleOptions[], options?: DestructiveOptions): Promise<number> {
+    checkOptions(this.#connection.reporter, 'access.removeRules()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    const remove = rules.map(withDefaults);
+    return (await operate(this.#connection, { call: 'alterAcls', add: [], remove }, options)).removed;
   }
 
   /** Lists the bans. */
@@ -91,9 +93,9 @@ export class Access {
   }
 
   /** Ends a ban. */
-  async unban(ban: Omit<Ban, 'until'>, options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.unban()', options, CALL_OPTIONS);
-    return this.ban({ ...ban, until: 0 }, options);
+  async unban(ban: Omit<Ban, 'until'>, options?: DestructiveOptions): Promise<void> {
+    checkOptions(this.#connection.reporter, 'access.unban()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    await operate(this.#connection, { call: 'alterBan', ban: { ...ban, until: 0 } }, options);
   }
 
   /** Returns the topic's mode and the users who may produce to it or consume from it. */

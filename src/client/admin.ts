@@ -29,8 +29,16 @@ import type { TopicPartition } from './message.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
-import { type UndoField, undoing } from './operations/operation.ts';
-import { advice, CALL_OPTIONS, callOptions, checkOptions } from './option-check.ts';
+import { type DestructiveOptions, limitsOf, operate } from './operation.ts';
+import {
+  advice,
+  CALL_OPTIONS,
+  callOptions,
+  checkOptions,
+  DESTRUCTIVE_OPTIONS,
+  destructiveOptions,
+  LENIENT_DESTRUCTIVE_OPTIONS,
+} from './option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from './position.ts';
 import { DeadLetters } from './queue/dead-letters.ts';
 import { awaitTopic } from './queue/ensure-topic.ts';
@@ -82,6 +90,10 @@ export interface ResetPartition extends TopicPartition {
   readonly from: number;
   /** The new committed offset. */
   readonly to: number;
+  /** How many messages the group skips. */
+  readonly dropped: number;
+  /** How many messages it gets again. */
+  readonly repeated: number;
   /** Why the offset was not reset. */
   readonly error?: CallboardError;
 }
@@ -107,12 +119,11 @@ const TOPIC_RULES = {
   guarded: ['settings'],
 };
 const CREATE_TOPIC_OPTIONS = callOptions('partitions settings ifNotExists', TOPIC_RULES);
-const ALTER_TOPIC_OPTIONS = callOptions('partitions settings dryRun', {
+const ALTER_TOPIC_OPTIONS = destructiveOptions('partitions settings', {
   ...TOPIC_RULES,
   guarded: ['settings', 'dryRun'],
 });
 const SET_ASIDE_OPTIONS = callOptions('topic partition dryRun', { strict: true });
-const DELETE_TOPIC_OPTIONS = callOptions('dryRun undo', { guarded: ['dryRun'] });
 
 /** Manages topics, groups, queues and the cluster. `client.admin()` returns it. */
 export class Admin {
@@ -154,35 +165,31 @@ export class Admin {
   }
 
   /** Changes settings or adds partitions. The partition count cannot be reduced. */
-  alterTopic(name: string, options: TopicChange & { readonly dryRun?: false }): Promise<Topic>;
-  /** Changes nothing, and returns how many messages the new settings would delete at once, and for whom. */
-  alterTopic(name: string, options: TopicChange & { readonly dryRun: true }): Promise<Impact>;
-  async alterTopic(name: string, options: TopicChange & { readonly dryRun?: boolean }): Promise<Topic | Impact> {
+  alterTopic(name: string, options: TopicChange & DestructiveOptions & { readonly dryRun?: false }): Promise<Topic>;
+  /** With `dryRun`, changes nothing, and returns how many messages the new settings would delete at once, and for whom. */
+  alterTopic(name: string, options: TopicChange & DestructiveOptions & { readonly dryRun: true }): Promise<Impact>;
+  alterTopic(name: string, options: TopicChange & DestructiveOptions): Promise<Topic | Impact>;
+  async alterTopic(name: string, options: TopicChange & DestructiveOptions): Promise<Topic | Impact> {
     checkOptions(this.#connection.reporter, 'admin.alterTopic()', options, ALTER_TOPIC_OPTIONS);
-    const { partitions, settings: given, dryRun, ...call } = options;
-    const settings = withoutUnits(given);
-    const count = partitions === undefined ? {} : { partitions };
-    if (dryRun)
-      return (await this.#connection.call({ call: 'previewAlterTopic', name, settings, ...count }, call)).impact;
-    const { topic } = await this.#connection.call({ call: 'alterTopic', name, settings, ...count }, call);
+    const { partitions, settings } = options;
+    const change = { name, settings: withoutUnits(settings), ...(partitions !== undefined && { partitions }) };
+    const { topic, impact } = await operate(this.#connection, { call: 'alterTopic', ...change }, options, true);
     this.#topics.forget(name);
-    return topic;
+    return options.dryRun ? impact : topic;
   }
 
-  /** Deletes the topic with all its messages. */
-  deleteTopic(name: string, options?: CallOptions & { readonly dryRun?: false } & UndoField): Promise<void>;
-  /** Changes nothing, and returns how many messages the deletion would drop, and for whom. */
-  deleteTopic(name: string, options: CallOptions & { readonly dryRun: true }): Promise<Impact>;
-  async deleteTopic(
-    name: string,
-    options: CallOptions & { readonly dryRun?: boolean } & UndoField = {},
-  ): Promise<unknown> {
-    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, DELETE_TOPIC_OPTIONS);
-    const { dryRun, undo: _, ...call } = options;
-    if (dryRun) return (await this.#connection.call({ call: 'previewDeleteTopics', names: [name] }, call)).impact;
-    await this.#connection.call({ call: 'deleteTopic', name, ...undoing(options) }, call);
+  /** Deletes the topic with all its messages, and returns how many that drops, and for whom. */
+  async deleteTopic(name: string, options: DestructiveOptions = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    const { impact } = await operate(this.#connection, { call: 'deleteTopic', name }, options, true);
     this.#topics.forget(name);
-    return undefined;
+    return impact;
+  }
+
+  /** Deletes the topic's messages. The topic stays, with its settings, its consumers and its end offsets. */
+  async emptyTopic(name: string, options: DestructiveOptions = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'admin.emptyTopic()', options, DESTRUCTIVE_OPTIONS);
+    return (await operate(this.#connection, { call: 'emptyTopic', name }, options)).impact;
   }
 
   /**
@@ -267,27 +274,30 @@ export class Admin {
     group: string,
     topic: string,
     to: Position,
-    options: { readonly partitions?: readonly number[]; readonly dryRun?: boolean } & CallOptions & UndoField = {},
+    options: { readonly partitions?: readonly number[] | undefined } & DestructiveOptions = {},
   ): Promise<readonly ResetPartition[]> {
-    checkOptions(
-      this.#connection.reporter,
-      'admin.resetGroup()',
-      options,
-      callOptions('partitions dryRun undo', { strict: true }),
-    );
-    const { partitions, dryRun = false, ...call } = options;
-    const known = await this.#topics.refresh(topic, call);
+    checkOptions(this.#connection.reporter, 'admin.resetGroup()', options, destructiveOptions('partitions'));
+    const { partitions, dryRun = false } = options;
+    const known = await this.#topics.refresh(topic, limitsOf(options));
     const wanted = partitions ?? known.partitions.keys();
     const places = [...wanted].map((partition) => ({
       topic: known.id,
       partition: id<PartitionIndex>(partition),
       to: typeof to === 'object' && 'offset' in to ? { offset: wireOffset(to.offset) } : wirePosition(to),
     }));
-    const reply = await this.#connection.call({ call: 'resetGroup', group, places, dryRun, ...undoing(options) }, call);
+    const reply = await operate(this.#connection, { call: 'resetGroup', group, places, dryRun }, options, true);
     return reply.parts.map((part) =>
       'fault' in part
-        ? { topic, partition: part.partition, from: -1, to: -1, error: CallboardError.from(part.fault) }
-        : { topic, partition: part.partition, from: part.from, to: part.to },
+        ? {
+            topic,
+            partition: part.partition,
+            from: -1,
+            to: -1,
+            dropped: 0,
+            repeated: 0,
+            error: CallboardError.from(part.fault),
+          }
+        : { ...part, topic, dropped: part.dropped ?? 0, repeated: part.repeated ?? 0 },
     );
   }
 
@@ -306,9 +316,9 @@ export class Admin {
   }
 
   /** Deletes an empty group and its committed offsets. */
-  async deleteGroup(group: string, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'admin.deleteGroup()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'deleteGroup', group }, options);
+  async deleteGroup(group: string, options: DestructiveOptions = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'admin.deleteGroup()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    return (await operate(this.#connection, { call: 'deleteGroup', group }, options, true)).impact;
   }
 
   /** Lists the plugins of all live nodes. */
@@ -335,10 +345,11 @@ export class Admin {
   async changePlugin(
     name: string,
     action: Exclude<PluginAction, 'list' | 'add'>,
-    options: CallOptions = {},
+    options: DestructiveOptions = {},
   ): Promise<readonly PluginStatus[]> {
-    checkOptions(this.#connection.reporter, 'admin.changePlugin()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'plugins', action, name }, options)).plugins;
+    const rules = action === 'remove' ? LENIENT_DESTRUCTIVE_OPTIONS : CALL_OPTIONS;
+    checkOptions(this.#connection.reporter, 'admin.changePlugin()', options, rules);
+    return (await operate(this.#connection, { call: 'plugins', action, name }, options)).plugins;
   }
 
   /** Lists the connectors that any live node defines. */
@@ -465,11 +476,19 @@ export class Admin {
   }
 
   /** Removes a live or dead node once its replicas have been copied elsewhere. */
-  async removeNode(node: number, options: { readonly replaceWith?: number } & CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'admin.removeNode()', options, callOptions('replaceWith'));
-    const { replaceWith, ...call } = options;
-    const replacement = replaceWith === undefined ? {} : { replaceWith: replaceWith as NodeId };
-    await this.#change({ kind: 'removeNode', node: node as NodeId, ...replacement }, call);
+  async removeNode(
+    node: number,
+    options: { readonly replaceWith?: number | undefined } & DestructiveOptions = {},
+  ): Promise<readonly MoveStatus[]> {
+    checkOptions(
+      this.#connection.reporter,
+      'admin.removeNode()',
+      options,
+      destructiveOptions('replaceWith', { guarded: ['dryRun'] }),
+    );
+    const replacement = options.replaceWith !== undefined && { replaceWith: options.replaceWith as NodeId };
+    const change = { kind: 'removeNode', node: node as NodeId, ...replacement } as const;
+    return (await operate(this.#connection, { call: 'changeCluster', change }, options)).moves;
   }
 
   /** Spreads replicas and leaders evenly, and returns the planned moves. `dryRun` starts none of them. */
@@ -503,9 +522,9 @@ export class Admin {
   }
 
   /** Continues a partition group that has lost its quorum with its live replicas. Acknowledged data may be lost. */
-  async recoverGroup(group: number, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'admin.recoverGroup()', options, CALL_OPTIONS);
-    await this.#change({ kind: 'recover', group }, options);
+  async recoverGroup(group: number, options: DestructiveOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'admin.recoverGroup()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    await operate(this.#connection, { call: 'changeCluster', change: { kind: 'recover', group } }, options);
   }
 
   async #change(change: ClusterChange, options: CallOptions): Promise<readonly MoveStatus[]> {

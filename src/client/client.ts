@@ -4,9 +4,10 @@
  */
 
 import { isConfidential } from '../model/access/access.ts';
+import type { Impact } from '../model/operations/impact.ts';
 import { resultsTopicOf } from '../model/queues/job.ts';
 import { checkName } from '../model/topics/topic.ts';
-import type { ReplyOf, Request } from '../requests/request.ts';
+import type { DestructiveCallName, ReplyOf, Request, RequestOf } from '../requests/request.ts';
 import { Access } from './access.ts';
 import { Actors } from './actors/actors.ts';
 import { Admin } from './admin.ts';
@@ -44,6 +45,7 @@ import { RouteMonitor } from './network/route-monitor.ts';
 import { Routes } from './network/routes.ts';
 import { isEncrypted, schemeOf } from './network/schemes.ts';
 import { loadTransport } from './network/transports.ts';
+import { type DestructiveOptions, operate } from './operation.ts';
 import { CALL_OPTIONS, checkOptions, type OptionRules, pick } from './option-check.ts';
 import { positive, requiredName } from './options.ts';
 import type { World } from './ports.ts';
@@ -280,6 +282,18 @@ export class Client {
   async call<R extends Request>(request: R, options: CallOptions = {}): Promise<ReplyOf<R['call']>> {
     checkOptions(this.#connection.reporter, 'call()', options, CALL_OPTIONS);
     return this.#connection.call(request, options);
+  }
+
+  /**
+   * Like {@link call}, for a destructive request.
+   * @internal
+   */
+  operate<R extends RequestOf<DestructiveCallName>>(
+    request: R,
+    options: DestructiveOptions,
+    keeps = false,
+  ): Promise<ReplyOf<R['call']> & { readonly impact: Impact }> {
+    return operate(this.#connection, request, options, keeps);
   }
 
   /** Returns the API for managing users, rights and bans. */

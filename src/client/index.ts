@@ -99,6 +99,7 @@ export { UnrecoverableError } from './jobs/unrecoverable.ts';
 export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
 export { parseServer } from './network/address.ts';
+export type { DestructiveOptions } from './operation.ts';
 export type { Duration } from './options.ts';
 export {
   type Outbox,
@@ -135,7 +136,13 @@ export type {
 } from './queue/half-message-producer.ts';
 export type { MatchCount } from './queue/match-count.ts';
 export type { ListOrder } from './queue/outcomes.ts';
-export type { DeclareQueueOptions, QueueAdmin, QueueCounts, QueueDescription } from './queue/queue-admin.ts';
+export type {
+  DeclareQueueOptions,
+  QueueAdmin,
+  QueueCounts,
+  QueueDescription,
+  QueueReset,
+} from './queue/queue-admin.ts';
 export {
   type QueueBatchHandler,
   QueueConsumer,

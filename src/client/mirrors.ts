@@ -1,6 +1,9 @@
 /** Manages mirrors: continuous copies of another cluster's topics with the same offsets. */
+
 import type { MirrorPreview, MirrorResults } from '../model/mirror/reports.ts';
 import { type MirrorAction, type MirrorOptions, type MirrorSpec, SPEC_NAMES } from '../model/mirror/spec.ts';
+import { sumOfImpacts } from '../model/operations/dependents.ts';
+import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
 import { COMMITTING } from '../requests/calls/mirrors.ts';
 import { CallboardError, toError } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
@@ -109,11 +112,15 @@ export class MirrorAdmin {
     const deadline = performance.now() + timeoutMs;
     const limits = { ...(signal && { signal }), timeoutMs: Math.min(timeoutMs, TIMEOUT_MS) };
     const first = { call: 'mirror', action, name, options: JSON.stringify(options) } as const;
+    let ofConsumers: Impact = NO_IMPACT;
     for (let job: string | undefined; ; ) {
       try {
         const request = job === undefined ? first : ({ ...first, action: 'wait', options: '{}', job } as const);
         const reply = await this.#connection.call(request, limits);
-        if (reply.result !== undefined) return JSON.parse(reply.result);
+        ofConsumers = reply.impact ?? ofConsumers;
+        const result = JSON.parse(reply.result ?? 'null');
+        if (action === 'delete' && result?.impact) result.impact = sumOfImpacts([ofConsumers, result.impact]);
+        if (reply.result !== undefined) return result;
         job = reply.job;
         onProgress?.(reply.progress ?? '');
         if (performance.now() > deadline && reply.progress !== COMMITTING)

@@ -33,7 +33,7 @@ export const advice = (names: string, text: string): Advice =>
 export const CALL_NAMES = { timeoutMs: 1, signal: 1 } as const;
 const NO_DRY_RUN = advice('dryRun dryrun validateOnly', 'this method has no dry run');
 export const CALL_OPTIONS: OptionRules = { names: new Set(Object.keys(CALL_NAMES)), refused: NO_DRY_RUN };
-export const DESTRUCTIVE_CALL_OPTIONS: OptionRules = { ...CALL_OPTIONS, strict: true };
+export const STRICT_CALL_OPTIONS: OptionRules = { ...CALL_OPTIONS, strict: true };
 export const SIGNAL_OPTION: OptionRules = {
   names: new Set(['signal']),
   advised: advice('timeout timeoutMs', 'use signal: AbortSignal.timeout(ms)'),
@@ -47,10 +47,12 @@ export const callOptions = (names: string, rules: Omit<OptionRules, 'names'> = {
 });
 
 const USE_DRY_RUN = advice('dryrun validateOnly', 'use dryRun');
-/** Strict, because a misspelt `dryRun` would carry out the call. */
-export const DRY_RUN_OPTIONS = callOptions('dryRun', { strict: true, refused: USE_DRY_RUN });
+/** Rules for a destructive method. A misspelt `dryRun` would carry the call out. */
+export const destructiveOptions = (names = '', rules: Omit<OptionRules, 'names'> = { strict: true }): OptionRules =>
+  callOptions(`${names} dryRun seen onImpact`.trim(), { ...rules, refused: { ...USE_DRY_RUN, ...rules.refused } });
+export const DESTRUCTIVE_OPTIONS = destructiveOptions();
 /** For a method that has always tolerated unknown options. */
-export const LENIENT_DRY_RUN_OPTIONS = callOptions('dryRun', { guarded: ['dryRun'], refused: USE_DRY_RUN });
+export const LENIENT_DESTRUCTIVE_OPTIONS = destructiveOptions('', { guarded: ['dryRun'] });
 
 const lookUp = (table: Advice | undefined, name: string): string | undefined =>
   table !== undefined && Object.hasOwn(table, name) ? table[name] : undefined;

@@ -1,11 +1,11 @@
 /** Takes back deletions, purges, resets and shortened retentions. */
 
-import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
+import type { Impact } from '../model/operations/impact.ts';
 import type { Undoable } from '../requests/calls/undo.ts';
-import type { CallOptions, DryRunOptions } from './network/call.ts';
+import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
-import { validating } from './operations/operation.ts';
-import { CALL_OPTIONS, checkOptions, DRY_RUN_OPTIONS } from './option-check.ts';
+import { type DestructiveOptions, operate } from './operation.ts';
+import { CALL_OPTIONS, checkOptions, DESTRUCTIVE_OPTIONS } from './option-check.ts';
 
 /** The entry that was undone or forgotten, and what that did to its consumers. */
 export interface UndoResult {
@@ -33,7 +33,7 @@ export class UndoAdmin {
    * @throws UNKNOWN_UNDO if the entry was undone, forgotten or given up.
    * @example const [newest] = await admin.undo.list(); await admin.undo.apply(newest.id);
    */
-  apply(id: string, options: DryRunOptions = {}): Promise<UndoResult> {
+  apply(id: string, options: DestructiveOptions = {}): Promise<UndoResult> {
     return this.#change('apply', id, options);
   }
 
@@ -41,15 +41,13 @@ export class UndoAdmin {
    * Makes an action final, and frees its space.
    * @throws UNKNOWN_UNDO
    */
-  forget(id: string, options: DryRunOptions = {}): Promise<UndoResult> {
+  forget(id: string, options: DestructiveOptions = {}): Promise<UndoResult> {
     return this.#change('forget', id, options);
   }
 
-  async #change(action: 'apply' | 'forget', id: string, options: DryRunOptions): Promise<UndoResult> {
-    checkOptions(this.#connection.reporter, `admin.undo.${action}()`, options, DRY_RUN_OPTIONS);
-    const { dryRun, ...call } = options;
-    const request = { call: 'undo', action, id, ...validating({ dryRun }) } as const;
-    const { entries, impact = NO_IMPACT } = await this.#connection.call(request, call);
+  async #change(action: 'apply' | 'forget', id: string, options: DestructiveOptions): Promise<UndoResult> {
+    checkOptions(this.#connection.reporter, `admin.undo.${action}()`, options, DESTRUCTIVE_OPTIONS);
+    const { entries, impact } = await operate(this.#connection, { call: 'undo', action, id }, options);
     return { entry: entries[0] as Undoable, impact };
   }
 }

@@ -38,8 +38,15 @@ export function withQuery(url: string, parameters: object): string {
   return `${url}${url.includes('?') ? '&' : '?'}${new URLSearchParams(given)}`;
 }
 
+/** What the latest dry run has seen. It goes with the same request when the user confirms that, and only once. */
+let lastDryRun: { readonly request: string; readonly seen: string } | undefined;
+
 export async function request<T>(method: string, url: string, body?: unknown, signal?: AbortSignal): Promise<T> {
   const token = sessionStorage.getItem('token');
+  const isDryRun = /[?&]dryRun=true/.test(url) || Object(body).dryRun === true;
+  const identity = JSON.stringify([method, url.replace(/[?&]dryRun=true/, ''), { ...Object(body), dryRun: undefined }]);
+  const seen = !isDryRun && lastDryRun?.request === identity && lastDryRun.seen;
+  if (seen) lastDryRun = undefined;
   const response = await fetch(url.startsWith('/registry/') ? `.${url}` : `api/v1${url}`, {
     method,
     signal,
@@ -47,10 +54,13 @@ export async function request<T>(method: string, url: string, body?: unknown, si
     headers: {
       ...(body !== undefined && { 'content-type': 'application/json' }),
       ...(token && { authorization: `Bearer ${token}` }),
+      ...(seen && { 'callboard-seen': seen }),
     },
   }).catch(() => {
     throw new RequestError(0, { message: 'The node cannot be reached.' });
   });
+  const marks = response.headers.get('callboard-seen');
+  if (marks !== null) lastDryRun = { request: identity, seen: marks };
   const undo = response.headers.get('callboard-undo');
   if (undo !== null) changes.dispatchEvent(new CustomEvent('undoable', { detail: undo }));
   if (response.ok) return response.status === 204 ? (undefined as T) : response.json();

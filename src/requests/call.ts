@@ -8,6 +8,8 @@ import type { TopicId } from '../model/ids.ts';
 import type { QueueRef } from '../model/queues/queue.ts';
 import type { May, Need } from './needs.ts';
 import { type Direction, directionOf, type Layout, type ValueIn } from './shapes/direction.ts';
+import { destructiveReply, destructiveRequest } from './shapes/impact.ts';
+import type { Fields, ValueOf } from './shapes/shape.ts';
 
 /** `read` changes nothing. `destroy` can remove messages, positions or definitions that a user may still want. */
 export type CallEffect = 'read' | 'change' | 'destroy';
@@ -29,8 +31,10 @@ type PartitionList<Q> = {
   [K in keyof Q]-?: NonNullable<Q[K]> extends readonly { readonly topic: TopicId }[] ? K : never;
 }[keyof Q];
 
-export interface Rules<Q, R> {
-  readonly effect: Varying<Q, CallEffect>;
+export interface Rules<Q, R, Effect = CallEffect> {
+  readonly effect: Varying<Q, Effect>;
+  /** For a call that can also ask for a dry run in another way than by `validateOnly`. */
+  readonly isDryRun?: (request: Q) => boolean;
   /** The whole request is refused unless the client has all of these rights. */
   readonly needs: (request: Q) => readonly Need[];
   /** The right needed on the topic of each listed partition. Denied partitions get a fault in the reply's `parts`. */
@@ -91,7 +95,7 @@ export interface NativeCall<Q, R> extends Call<Q, R> {
 /** Declares a call of the native protocol. Other protocols and the broker may make it too. */
 export function call<Q extends Layout, R extends Layout>(
   record: { readonly kind: number; readonly request: Q; readonly reply: R } & NoInfer<
-    Rules<ValueIn<Q>, ValueIn<R>> & Demanded<ValueIn<Q>, ValueIn<R>>
+    Rules<ValueIn<Q>, ValueIn<R>, 'read' | 'change'> & Demanded<ValueIn<Q>, ValueIn<R>>
   >,
 ): NativeCall<ValueIn<Q>, ValueIn<R>> {
   return { ...record, request: directionOf(record.request), reply: directionOf(record.reply) };
@@ -101,8 +105,32 @@ export type NoFields = Record<never, never>;
 
 /** Declares a call that only other protocols and the broker make. They have checked its fields, so it needs no shapes. */
 export const internalCall = <Q = NoFields, R = NoFields>(
-  rules: Rules<Readonly<Q>, Readonly<R>> & Demanded<Q, R>,
+  rules: Rules<Readonly<Q>, Readonly<R>, 'read' | 'change'> & Demanded<Q, R>,
 ): Call<Readonly<Q>, Readonly<R>> => rules;
+
+export type DestructiveRequest = ValueOf<typeof destructiveRequest>;
+export type DestructiveReply = ValueOf<typeof destructiveReply>;
+
+/** Marks the calls that take the sequence in actors/requests/destruction, which the compiler then demands. */
+export interface Destructive {
+  readonly isDestructive: true;
+}
+
+/** Only these two functions accept the effect `destroy`. They add the fields for the dry run, the impact and the undo. */
+export function destructiveCall<Q extends Fields, R extends Fields>(
+  record: { readonly kind: number; readonly request: Q; readonly reply: R } & NoInfer<
+    Rules<ValueOf<Q> & DestructiveRequest, ValueOf<R>> & Demanded<ValueOf<Q>, ValueOf<R>>
+  >,
+): NativeCall<ValueOf<Q> & DestructiveRequest, ValueOf<R> & DestructiveReply> & Destructive {
+  const request = directionOf({ ...destructiveRequest, ...record.request });
+  const reply = directionOf({ ...destructiveReply, ...record.reply });
+  return { ...record, request, reply, isDestructive: true } as never;
+}
+
+export const internalDestructiveCall = <Q, R = NoFields>(
+  rules: Rules<Readonly<Q>, Readonly<R>> & Demanded<Q, R>,
+): Call<Readonly<Q> & DestructiveRequest, Readonly<R> & DestructiveReply> & Destructive =>
+  ({ ...rules, isDestructive: true }) as never;
 
 /** A change that applications make as part of their work, and that is safe to repeat. */
 export const ROUTINE = { effect: 'change', audit: false, retry: 'safe' } as const;

@@ -4,7 +4,7 @@
  * The property names are also the native protocol's wire keys.
  */
 import type { Fault } from '../model/faults.ts';
-import type { CallEffect, RepliesOf, RequestsOf, Retry, Rules, Varying } from './call.ts';
+import type { CallEffect, Destructive, RepliesOf, RequestsOf, Retry, Rules, Varying } from './call.ts';
 import { accessCalls } from './calls/access.ts';
 import { amqpCalls } from './calls/amqp.ts';
 import { backupCalls } from './calls/backups.ts';
@@ -56,6 +56,8 @@ export type NativeCallName = {
   [Name in CallName]: Calls[Name] extends { readonly kind: number } ? Name : never;
 }[CallName];
 
+export type DestructiveCallName = { [Name in CallName]: Calls[Name] extends Destructive ? Name : never }[CallName];
+
 /** The reply to a request that failed as a whole. */
 export interface RefusedReply {
   readonly call: 'refused';
@@ -82,10 +84,14 @@ export const effectOf = (request: Request): CallEffect => forRequest(rulesOf(req
 export const retryOf = (request: Request): Retry =>
   forRequest(rulesOf(request).retry ?? (effectOf(request) === 'read' ? 'safe' : 'never'), request);
 
-export function isAudited(request: Request): boolean {
-  if (!forRequest(rulesOf(request).audit ?? true, request)) return false;
-  return effectOf(request) !== 'read' && !('validateOnly' in request && request.validateOnly);
-}
+export const isDestructive = (request: Request): request is RequestOf<DestructiveCallName> =>
+  'isDestructive' in CALLS[request.call];
+
+export const isDryRun = (request: Request): boolean =>
+  ('validateOnly' in request && request.validateOnly === true) || rulesOf(request).isDryRun?.(request) === true;
+
+export const isAudited = (request: Request): boolean =>
+  forRequest(rulesOf(request).audit ?? true, request) && effectOf(request) !== 'read' && !isDryRun(request);
 
 /** Without the metadata, nothing would seem to be protected, owned by a component, mirrored or kept for undo. */
 export const needsMetadata = (request: Request): boolean =>

@@ -286,6 +286,10 @@ export class AmqpExtension implements QueueExtension<AmqpRecord, Command> {
     return this.#environment.host.init.amqp.topicOf((ref as { scope: string }).scope)[0];
   }
 
+  isProtected(handle: QueueHandle): boolean {
+    return this.#ownerOf(handle)[1]?.args['x-protected'] === true;
+  }
+
   denyDeadLetter(handle: QueueHandle, message: StoredMessage): Fault | null {
     return denyDeadLetter(...this.#sourceOf(handle), message);
   }

@@ -3,19 +3,19 @@
 import { componentsOf } from '../../../src/model/components/components.ts';
 import { STORE_SOURCE } from '../../../src/model/components/plugins.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import type { SettingChange } from '../../../src/model/metadata/live-settings.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { sumOfImpacts } from '../../../src/model/operations/dependents.ts';
-import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import { type Impact, NO_IMPACT, noting } from '../../../src/model/operations/impact.ts';
 import { consumerText } from '../../../src/model/operations/impact-text.ts';
-import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
+import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topics/topic.ts';
 import { applyDefaults } from '../../../src/model/topics/topic-defaults.ts';
-import type { PreviewReply, PreviewRequest } from '../../../src/requests/calls/dependents.ts';
-import type { Reply, RequestOf } from '../../../src/requests/request.ts';
-import { runTask, type Task, wait } from '../../messaging/task.ts';
+import type { PreviewRequest } from '../../../src/requests/calls/dependents.ts';
+import type { RequestOf } from '../../../src/requests/request.ts';
+import type { Task } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
-import { catalogStep, type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import { catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
 import { finalityNotes, submitSettings } from '../retention-changes.ts';
+import { isUnused } from '../undo/topics.ts';
 import { allTopics } from './dependents.ts';
 import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
 import { Survey } from './survey.ts';
@@ -23,24 +23,16 @@ import { Survey } from './survey.ts';
 const EXPIRING_OFFSETS =
   'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages, unless they have unread messages and are not Kafka groups. With auto, only Kafka groups lose them. They are not counted; see "callboard group list".';
 
-export function previewCall(context: RequestContext, request: PreviewRequest, done: Done): void {
-  runTask(preview(context, request), (impact) =>
-    impact.ok
-      ? done({ call: request.call, impact: impact.value } as PreviewReply, NO_HOLDS)
-      : refuse(done, impact.fault),
-  );
-}
+type Counted = Task<Result<{ readonly impact: Impact }>>;
 
-function preview(context: RequestContext, request: PreviewRequest): Task<Result<Impact>> {
-  if (request.call === 'previewDeleteTopics') return ofDeletion(context, request);
-  if (request.call === 'previewAlterSettings') return ofDefaults(context, request.changes);
-  return ofAlteration(context, { ...request, call: 'alterTopic', validateOnly: true });
-}
+export const previewCall = handlerOf(function* (context, request: PreviewRequest) {
+  const counted = yield* preview(context, request);
+  return counted.ok ? ok({ call: request.call, ...counted.value }) : counted;
+});
 
-function* ofDeletion(
-  context: RequestContext,
-  request: PreviewRequest & { call: 'previewDeleteTopics' },
-): Task<Result<Impact>> {
+function* preview(context: RequestContext, request: PreviewRequest): Counted {
+  if (request.call === 'previewAlterSettings') return yield* ofSettings(context, request);
+  if (request.call === 'previewAlterTopic') return yield* ofAlteration(context, { ...request, call: 'alterTopic' });
   const names = [...new Set(request.names)];
   const topics: Topic[] = request.unchecked ? names.flatMap((name) => context.metadata.topic(name) ?? []) : [];
   for (const name of request.unchecked ? [] : names) {
@@ -48,8 +40,13 @@ function* ofDeletion(
     if (!removed.ok) return removed;
     topics.push(removed.value.topic);
   }
+  return yield* ofDeletion(context, topics);
+}
+
+export function* ofDeletion(context: RequestContext, topics: readonly Topic[]): Counted {
   const survey = new Survey(context);
-  const deleted = yield* survey.addTopics(topics);
+  const isEmpty = topics.length === 1 && (yield* isUnused(context, topics[0] as Topic));
+  const deleted = yield* survey.addTopics(topics, isEmpty ? [] : undefined);
   const components = componentsOf(context.metadata.documents);
   for (const { name, settings } of topics) {
     const owner = components.ownerOfState(name);
@@ -60,26 +57,26 @@ function* ofDeletion(
   const { effects, notes } = impactOf(survey, deleted);
   // These end with their topic, and drop no message unless a mapping has withheld some.
   const ending = effects.filter(({ kind }) => kind === 'mapping' || kind === 'repeat');
-  return ok({
+  return survey.unlessProtected({
     deleted,
     effects: effects.filter((effect) => effect.dropped > 0 || !ending.includes(effect)),
     notes: [...ending.map((effect) => `Ends ${effect.name === '' ? '' : 'the '}${consumerText(effect)}.`), ...notes],
   });
 }
 
-function* ofAlteration(context: RequestContext, request: RequestOf<'alterTopic'>): Task<Result<Impact>> {
-  const reply = yield* wait<Reply | null>((resume) => changeTopic(context, request, resume));
-  if (reply?.call === 'refused') return { ok: false, fault: reply.fault };
-  const before = yield* wait<Result<Topic>>((resume) => context.topics.byName(request.name, false, resume));
+export function* ofAlteration(context: RequestContext, request: RequestOf<'alterTopic'>): Counted {
+  const validated = yield* handle(context, changeTopic, { ...request, validateOnly: true });
+  if (!validated.ok) return validated;
+  const before = yield* topicNamed(context, request.name);
   if (!before.ok) return before;
   const survey = new Survey(context);
-  if (!survey.mayDescribe('topic', request.name))
-    return ok({ ...NO_IMPACT, notes: [`Counting messages needs the describe right on topic ${request.name}.`] });
-  const after = (reply as Reply & { call: 'alterTopic' }).topic;
+  const { topic: after } = validated.value;
   const changes = [[before.value, after.settings]] as const;
   const ofLimits = yield* ofRetention(survey, changes);
+  if (!survey.mayDescribe('topic', request.name))
+    return survey.unlessProtected(noting(`Counting messages needs the describe right on topic ${request.name}.`));
   const impact = sumOfImpacts([ofLimits, yield* ofUnmapping(new Survey(context), before.value, after, ofLimits)]);
-  return ok({
+  return survey.unlessProtected({
     ...impact,
     notes: [...impact.notes, ...finalityNotes(context, changes), ...storeNotes(before.value, after)],
   });
@@ -104,21 +101,33 @@ function storeNotes(before: Topic, { partitions, configText }: Topic): string[] 
   ];
 }
 
-function* ofDefaults(context: RequestContext, changes: readonly SettingChange[]): Task<Result<Impact>> {
+export function* ofSettings(
+  context: RequestContext,
+  { changes }: Pick<RequestOf<'alterSettings'>, 'changes'>,
+): Counted {
   const plan = context.settings?.plan(changes) ?? failed('UNAVAILABLE', 'this node has no settings');
   if (!plan.ok) return plan;
   const { defaults: settings } = plan.value;
   const notes = changes.some(({ key }) => key === 'groups.offsetRetentionMs') ? [EXPIRING_OFFSETS] : [];
-  if (Object.keys(settings).length === 0) return ok({ ...NO_IMPACT, notes });
-  const change = { scope: 'all', settings } as const;
+  if (Object.keys(settings).length === 0) return ok({ impact: noting(...notes) });
+  // A value that is set also replaces the one that a Kafka client has set for a single broker.
+  const given = Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== null));
+  return yield* ofDefaults(context, { change: { scope: 'all', settings } }, given, notes);
+}
+
+export function* ofDefaults(
+  context: RequestContext,
+  { change }: Pick<RequestOf<'alterDefaults'>, 'change'>,
+  overrides: Partial<TopicSettings> = {},
+  notes: readonly string[] = [],
+): Counted {
   const validated = yield* submitSettings<'defaults'>(context, { type: 'alterDefaults', change, validateOnly: true });
   if (!validated.ok) return validated;
   const topics = yield* allTopics(context);
   if (!topics.ok) return topics;
-  // A value that is set also replaces the one that a Kafka client has set for a single broker.
-  const given = Object.entries(settings).filter(([, value]) => value !== null);
-  const changed = { ...validated.value.changed, ...Object.fromEntries(given) };
+  const changed = { ...validated.value.changed, ...overrides };
   const altered = topics.value.map((topic): TopicChange => [topic, applyDefaults(topic, changed).settings]);
-  const impact = yield* ofRetention(new Survey(context), altered);
-  return ok({ ...impact, notes: [...impact.notes, ...finalityNotes(context, altered), ...notes] });
+  const survey = new Survey(context);
+  const impact = yield* ofRetention(survey, altered);
+  return survey.unlessProtected({ ...impact, notes: [...impact.notes, ...finalityNotes(context, altered), ...notes] });
 }

@@ -6,7 +6,7 @@
 import { CLUSTER, type ResourceType } from '../../../src/model/access/access.ts';
 import { mapsExchange, qualifiedName, vhostOf } from '../../../src/model/amqp/mapping.ts';
 import { componentsOf, consumesTopic } from '../../../src/model/components/components.ts';
-import { ok, type Result } from '../../../src/model/faults.ts';
+import { type Fault, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { GROUP_PARTITIONS, id, type PartitionId } from '../../../src/model/ids.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
 import { isReadOnly, isRestoreLink } from '../../../src/model/mirror/link.ts';
@@ -22,6 +22,9 @@ import {
   type OffsetSpan,
   unstartedBacklogs,
 } from '../../../src/model/operations/dependents.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
+import { hasProtectedQueue, protectedReader } from '../../../src/model/operations/protection.ts';
+import { definitionOf } from '../../../src/model/queues/named-queue.ts';
 import { deadLetterOwners, holderText, mqttMapping, unnamedHolderText } from '../../../src/model/topics/holders.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
@@ -44,6 +47,7 @@ const PARTITIONS_PER_ROUND = 256;
 /** Keeps a query small enough to pass between threads. */
 const SPANS_PER_QUERY = 500;
 
+const QUEUES_MISSING = `A queue coordinator ${NO_ANSWER}, so some queues and MQTT sessions may be missing or counted too low.`;
 const MARKERS = 'The counts include the markers that end transactions, so they can be too high.';
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
@@ -54,6 +58,8 @@ export class Survey {
   readonly #context: RequestContext;
   readonly #found: Dependent[] = [];
   readonly #notes = new Set<string>();
+  /** Why the records that {@link consumers} was asked about must not be deleted. */
+  #protection: Fault | null = null;
 
   constructor(context: RequestContext) {
     this.#context = context;
@@ -79,6 +85,31 @@ export class Survey {
 
   result(): Dependents {
     return { dependents: this.shown(this.#found), notes: [...this.#notes] };
+  }
+
+  /** The result of counting a deletion of records, which is refused if a protected queue needs some of them. */
+  unlessProtected(impact: Impact): Result<{ readonly impact: Impact }> {
+    return this.#protection === null ? ok({ impact }) : { ok: false, fault: this.#protection };
+  }
+
+  /** Only a coordinator knows which queues read a topic, and which AMQP queues are protected. */
+  mayFeedProtected({ settings }: Topic): boolean {
+    return (
+      Boolean(settings.amqpVhost || settings.amqpExchange || settings.keepUnconsumed) ||
+      hasProtectedQueue(this.documents)
+    );
+  }
+
+  #protectionOf(dependents: readonly Dependent[], amqpQueue: string | undefined): Fault | null {
+    const isProtected = ({ kind, name }: Dependent): boolean =>
+      (kind === 'queue' || kind === 'dead letters') && definitionOf(this.documents, name).settings.protected === true;
+    const holder = amqpQueue
+      ? ({ kind: 'amqp queue', name: amqpQueue, unconsumed: 1 } as const)
+      : dependents.find((one) => one.unconsumed > 0 && isProtected(one));
+    if (holder !== undefined) return protectedReader(this.shown([holder])[0] as Dependent);
+    const isIncomplete = this.#notes.has(QUEUES_MISSING) && hasProtectedQueue(this.documents);
+    const message = 'a queue coordinator did not answer, and a protected queue may need these messages';
+    return isIncomplete ? { ...fault('UNAVAILABLE', message), isProtected: true } : null;
   }
 
   /** Names a dependent only if the user's list of groups, queues or plugins would. */
@@ -174,6 +205,7 @@ export class Survey {
     return {
       dependents: mergeDependents(all).map((one) => (one.consumers ? { ...one, consumers: sizeOf(one.kind) } : one)),
       lowest: rounds.flatMap(({ lowest }) => lowest),
+      protectedAmqpQueue: rounds.find((round) => round.protectedAmqpQueue)?.protectedAmqpQueue,
     };
   }
 
@@ -196,7 +228,7 @@ export class Survey {
     const ofQueues = (yield* this.#askAll<PartitionId, unknown>(
       queueLogsInUse(context.metadata),
       (log, then, deadline) => askBriefly(context, log, command, then, deadline),
-      `A queue coordinator ${NO_ANSWER}, so some queues and MQTT sessions may be missing or counted too low.`,
+      QUEUES_MISSING,
     )).map((reply) => (reply as { result: Backlogs }).result);
     const popGroups = ofQueues.flatMap((answer) => answer.popGroups ?? []);
     const ofGroups = (yield* this.#askAll<number, unknown>(
@@ -214,6 +246,7 @@ export class Survey {
     return {
       dependents: [...dependents, ...others.dependents, ...routes.dependents],
       lowest: [...answers, others, routes].flatMap(({ lowest }) => lowest),
+      protectedAmqpQueue: ofQueues.find((answer) => answer.protectedAmqpQueue)?.protectedAmqpQueue,
     };
   }
 
@@ -266,7 +299,8 @@ export class Survey {
 
   /** Like {@link backlogs}, with the dead letters that have never been listed, which therefore have no queue. */
   *consumers(topics: readonly Topic[], spans: readonly OffsetSpan[], isWhole: boolean): Task<Dependent[]> {
-    const dependents = [...(yield* this.backlogs(topics, spans, isWhole)).dependents];
+    const backlogs = yield* this.backlogs(topics, spans, isWhole);
+    const dependents = [...backlogs.dependents];
     const owners = deadLetterOwners(this.#context.metadata.documents);
     for (const topic of topics) {
       const name = owners.get(topic.name);
@@ -274,6 +308,7 @@ export class Survey {
       const unconsumed = lengthOf(spans.filter((one) => one.topic === topic.id));
       dependents.push({ kind: 'dead letters', name, unconsumed });
     }
+    if (lengthOf(spans) > 0) this.#protection ??= this.#protectionOf(dependents, backlogs.protectedAmqpQueue);
     return dependents;
   }
 

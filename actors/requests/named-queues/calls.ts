@@ -9,7 +9,6 @@ import { stateRefusal } from '../../../src/model/components/ownership.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
-import { protectedQueue } from '../../../src/model/operations/protection.ts';
 import { JOB_DELAY_MS_MAX } from '../../../src/model/queues/job.ts';
 import { limitedTopicsOf } from '../../../src/model/queues/kept-jobs.ts';
 import {
@@ -85,9 +84,7 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       break;
     }
     case 'dropQueue':
-      if (definitionOf(documents, request.name).settings.protected)
-        refuse(done, protectedQueue(request.name, 'it cannot be deleted'));
-      else if (request.validateOnly) checkDrop(context, request.name, done);
+      if (request.validateOnly) checkDrop(context, request.name, done);
       else
         keepDeadLetters(context, request.name, done, () =>
           runTask(keepDefinition(context, request.name, request.undo), (undo) =>

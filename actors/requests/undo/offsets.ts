@@ -22,9 +22,9 @@ import {
 import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../../coordinator/contract.ts';
-import { runTask, type Task, wait } from '../../messaging/task.ts';
+import { runTask, type Task } from '../../messaging/task.ts';
 import { restoreGroupLimits } from '../group-limits.ts';
-import { type Done, type RequestContext, respondTo, resultOf } from '../request-context.ts';
+import { type Done, handle, type RequestContext, respondTo } from '../request-context.ts';
 import { denyAfterWait } from '../request-guard.ts';
 import { groupCallWithRocketmq, isFromOutside, keyOf } from '../rocketmq-groups.ts';
 import { changeEntries, deletedTopicOf, keepMsOf, type UndoKind } from './kind.ts';
@@ -48,9 +48,8 @@ const ADMIN_CLIENT = /^adminclient-/;
 /** An admin tool commits like a consumer that assigns its own partitions, so each connection is judged by how it begins. */
 const roles = new WeakMap<RequestContext, 'tool' | 'application' | 'undecided'>();
 
-function* ask<R extends GroupRequest>(context: RequestContext, request: R): Task<Result<ReplyOf<R['call']>>> {
-  return resultOf<R['call']>(yield* wait<Reply | null>((resume) => groupCallWithRocketmq(context, request, resume)));
-}
+const ask = <R extends GroupRequest>(context: RequestContext, request: R) =>
+  handle<R>(context, groupCallWithRocketmq, request);
 
 const faultsIn = (reply: object | null): (Fault | undefined)[] =>
   ((reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[]).map(
@@ -105,17 +104,13 @@ const wasDeleted = (context: RequestContext, group: string): boolean => entriesO
 /** Null for what an application does. */
 function operatorsChange(context: RequestContext, request: Change): OffsetsChange | null {
   const { group } = request;
-  if (request.call === 'dropOffsets') return { group, needs: 'delete', places: request.places };
   if (request.call === 'commitOffsets') {
     const isTool = isFromOutside(request) && roles.get(context) === 'tool';
     return isTool ? { group, needs: 'read', places: request.offsets } : null;
   }
-  const { undo } = request;
-  if (undo === undefined || (request.call === 'resetGroup' ? request.dryRun : request.validateOnly)) return null;
-  const named = { group, ...(undo !== true && { id: undo }) };
-  return request.call === 'resetGroup'
-    ? { ...named, needs: 'read', places: request.places }
-    : { ...named, needs: 'delete' };
+  if (request.undo === undefined || request.validateOnly) return null;
+  const needs = request.call === 'resetGroup' ? 'read' : 'delete';
+  return { group, id: request.undo, needs, ...('places' in request && { places: request.places }) };
 }
 
 function* changeUndoably(context: RequestContext, request: GroupRequest, change: OffsetsChange): Task<Result<Reply>> {

@@ -6,7 +6,7 @@ import { ok } from '../../../src/model/faults.ts';
 import { type Dependent, droppedFor, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
 import type { Effect } from '../../../src/model/operations/impact.ts';
 import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
-import type { RetentionUndo } from '../../../src/model/operations/undo.ts';
+import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/undo.ts';
 import { definitionOf } from '../../../src/model/queues/named-queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -22,13 +22,16 @@ type Named = Pick<Dependent, 'kind' | 'name'>;
 const isSame = (one: Named, other: Named): boolean => one.kind === other.kind && one.name === other.name;
 
 export const RETENTION_KIND: UndoKind<RetentionUndo> = {
-  refusal({ security, principal, metadata }, { topic, subject }) {
+  refusal({ security, principal, metadata }, { topic, subject, action }) {
     const user = principal?.();
     if (user === undefined) return null;
     if (topic === undefined)
       return security.authorize(user, 'alterConfigs', CLUSTER) ?? security.authorize(user, 'alter', CLUSTER);
     const resource = { type: 'topic', name: metadata.topic(topic)?.name ?? subject } as const;
-    return security.authorize(user, 'alterConfigs', resource) ?? security.authorize(user, 'read', resource);
+    return (
+      security.authorize(user, action === EMPTY_ACTION ? 'delete' : 'alterConfigs', resource) ??
+      security.authorize(user, 'read', resource)
+    );
   },
 
   *apply(context, entry, validateOnly) {

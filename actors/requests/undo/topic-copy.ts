@@ -20,7 +20,7 @@ import { BatchBuilder, recordBytesMax } from '../../../src/records/batch-builder
 import type { ProducerReport } from '../../../src/requests/calls/transactions.ts';
 import { ask, type Task, wait } from '../../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
-import type { RequestContext } from '../request-context.ts';
+import { pause, type RequestContext } from '../request-context.ts';
 
 const READ_BYTES = 512 * KIB;
 const BATCH_BYTES = 256 * KIB;
@@ -32,9 +32,6 @@ const SETTLE_MS_MAX = 2_000;
 const SETTLE_POLL_MS = 10;
 
 type ResponseOf<Type> = Extract<PartitionResponse, { readonly type: Type }>;
-
-export const pause = ({ actor, monotonic }: RequestContext, ms: number): Task =>
-  wait((resume) => void actor.alarm(monotonic() + ms, resume));
 
 export function* askPartition<Type extends PartitionResponse['type']>(
   context: RequestContext,

@@ -14,7 +14,7 @@ import { handlesMessages, NO_ANSWER } from '../../../src/model/operations/depend
 import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
 import { messagesText } from '../../../src/model/operations/impact-text.ts';
 import { shorteningsOf } from '../../../src/model/operations/shortened-retention.ts';
-import { newUndoId, type TopicUndo } from '../../../src/model/operations/undo.ts';
+import type { TopicUndo } from '../../../src/model/operations/undo.ts';
 import { coordinatorOfPartition } from '../../../src/model/queues/queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { QueueReply } from '../../../src/requests/calls/queues.ts';
@@ -26,9 +26,9 @@ import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '.
 import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
 import { askBriefly } from '../ask-queue-coordinator.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
-import { allowanceOf, catalogStep, type RequestContext } from '../request-context.ts';
-import { keepMsOf, type UndoKind } from './kind.ts';
-import { partitionerOf, pause, settled, TopicCopy } from './topic-copy.ts';
+import { allowanceOf, catalogStep, pause, type RequestContext } from '../request-context.ts';
+import type { UndoKind } from './kind.ts';
+import { partitionerOf, settled, TopicCopy } from './topic-copy.ts';
 
 /** For how long an undo tries again after a failover, a conflict with another attempt, or an open transaction. */
 const ATTEMPTS_MS_MAX = 20_000;
@@ -45,7 +45,7 @@ export function* keepingOf(
 ): Task<Keeping | undefined> {
   const { metadata, security } = context;
   const topic = metadata.topic(name);
-  if (keepMsOf(context) === 0 || (topic !== undefined && !isKeepable(metadata.topic, topic))) return undefined;
+  if (undo === undefined || (topic !== undefined && !isKeepable(metadata.topic, topic))) return undefined;
   const survey = new Survey(context);
   // This shard may not know a new topic yet. What cannot be measured is kept.
   const spans = topic === undefined || (yield* isUnused(context, topic)) ? [] : yield* survey.measure([topic]);
@@ -60,11 +60,11 @@ export function* keepingOf(
   }
   const user = security.enabled ? context.principal?.()?.user : undefined;
   const bytes = spans.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  return { id: undo ?? newUndoId(context.freshId()), at: context.now(), ...(user && { user }), messages, bytes };
+  return { id: undo, at: context.now(), ...(user && { user }), messages, bytes };
 }
 
 /** Whether no replica of the topic has ever been started. Measuring it would start them, which costs more than the deletion. */
-function* isUnused({ metadata, actor, node, shards, monotonic }: RequestContext, topic: Topic): Task<boolean> {
+export function* isUnused({ metadata, actor, node, shards, monotonic }: RequestContext, topic: Topic): Task<boolean> {
   const places = topic.partitions.flatMap((log) => {
     const group = metadata.cluster.groupOf(log);
     return (group === undefined ? [node] : nodesOf(group)).map((holder) => {

@@ -89,7 +89,7 @@ export async function deleteData({ broker, schemas }: Api, session: Session, app
   // A later app of this name must not get these messages back.
   const { entries } = await client.call({ call: 'undo', action: 'list' });
   await mapConcurrently(
-    entries.filter(({ action, subject }) => action === 'topic delete' && appNameOf(subject) === app),
+    entries.filter(({ action, subject }) => /^(topic|queue|group) delete$/.test(action) && appNameOf(subject) === app),
     ({ id }) => client.call({ call: 'undo', action: 'forget', id }).catch(ignoreGone),
   );
   await deleteSubjectsOf(schemas, session.principal, app);

@@ -2,6 +2,7 @@
 
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
 import type { SectionName } from '../../model/metadata/state-kinds.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import { Registry } from '../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import { ApiError, toApiError } from '../errors.ts';
@@ -107,7 +108,9 @@ export async function applyConfiguration(
   for (const step of steps) {
     if (changes.length > 0 && performance.now() > deadline) return { changes, more: true };
     try {
-      await step.run();
+      const { impact }: { impact?: Impact } = Object(await step.run());
+      const last = impact?.undo && step.changes.findLast(({ destroys }) => destroys !== undefined);
+      changes.push(...step.changes.map((change) => (last && change === last ? { ...change, impact } : change)));
     } catch (error) {
       const { status, code } = toApiError(error as Error);
       const { action, kind, name } = step.changes[0] as Change;
@@ -116,7 +119,6 @@ export async function applyConfiguration(
         changes,
       });
     }
-    changes.push(...step.changes);
   }
   return { changes, more: false };
 }

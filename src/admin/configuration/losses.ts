@@ -2,11 +2,11 @@
 
 import type { Arguments } from '../../model/amqp/management.ts';
 import { impactUnknown } from '../../model/operations/dependents.ts';
-import type { Impact } from '../../model/operations/impact.ts';
+import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { beyondCount } from '../../model/queues/queue-losses.ts';
 import { beyondBytes, type Limit, lowered, olderThan } from '../../model/topics/topic-losses.ts';
 import { showTime } from '../../model/units.ts';
-import type { PreviewRequest } from '../../requests/calls/dependents.ts';
+import type { DestructiveCallName, RequestOf } from '../../requests/request.ts';
 import { nullIfRefused } from '../broker.ts';
 import type { Cluster, Loss } from './plan.ts';
 
@@ -40,5 +40,5 @@ export async function storedIn({ session }: Cluster, topic: string): Promise<num
 }
 
 /** A plan does not fail for want of counts. */
-export const impactOf = ({ session }: Cluster, request: PreviewRequest): Promise<Impact> =>
-  session.call(request).then(({ impact }) => impact, impactUnknown);
+export const impactOf = ({ session }: Cluster, request: RequestOf<DestructiveCallName>): Promise<Impact> =>
+  session.call({ ...request, validateOnly: true }).then(({ impact = NO_IMPACT }) => impact, impactUnknown);

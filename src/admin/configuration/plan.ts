@@ -19,7 +19,7 @@ export interface Change {
   readonly destroys?: string;
   /** Stored messages are at stake only because the file omits a setting, which returns to its default. */
   readonly byOmission?: true;
-  /** For a change of topics that destroys messages: how many go at once, and for whom. */
+  /** For a change that destroys messages: how many go at once, and for whom. Once it is made, this has its undo. */
   readonly impact?: Impact;
 }
 

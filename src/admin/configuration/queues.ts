@@ -137,10 +137,7 @@ export const queues: Section = {
         if (listed.has(name) || topics.some((topic) => topic.endsWith(retryTopicOf('')))) continue;
         if (queue.settings.protected) entry.refuse(protectedQueue(name, 'it cannot be pruned').message);
         plan.queues.delete(name);
-        plan.add('delete', 'queue', name, [], async () => {
-          const { offered: undo } = await plan.session.call({ call: 'undo', action: 'offer' });
-          return plan.session.call({ call: 'dropQueue', name, ...(undo && { undo }) });
-        });
+        plan.add('delete', 'queue', name, [], () => plan.session.call({ call: 'dropQueue', name }));
         plan.destroys(lossOf(['its unfinished messages'], unfinishedIn(queue)));
       }
     });

@@ -80,7 +80,7 @@ export const settings: Section = {
     );
     // The settings take effect together, so the last one that destroys messages has the impact of all.
     const last = planned.findLast(({ destroys }) => destroys !== undefined);
-    const impact = last && (await impactOf(plan, { call: 'previewAlterSettings', changes: requested }));
+    const impact = last && (await impactOf(plan, { call: 'alterSettings', changes: requested }));
     plan.steps.push({
       changes: planned.map((one) => (impact && one === last ? { ...one, impact } : one)),
       run: () => alter(false),

@@ -156,7 +156,7 @@ async function planChange(
   const asked = topicLosses(topic.settings, { ...topic.settings, ...wanted });
   if (losses.length > 0) {
     // The partition count may exceed a limit of the app that the plan has yet to raise.
-    const impact = await impactOf(plan, { call: 'previewAlterTopic', name, settings: wanted, byDefault });
+    const impact = await impactOf(plan, { call: 'alterTopic', name, settings: wanted, byDefault });
     plan.destroys({ ...lossOf(losses, await storedIn(plan, name), asked), impact });
   }
   return altered.topic;
@@ -206,7 +206,7 @@ async function planDeletions(plan: Plan, names: readonly string[]): Promise<void
   const pruned = await mapConcurrently(names, async (name) => {
     const stored = await storedIn(plan, name);
     if (stored !== 0 && (await holdsDeadLetters(plan, name))) return [];
-    return [{ name, stored, impact: await impactOf(plan, { call: 'previewDeleteTopics', names: [name] }) }];
+    return [{ name, stored, impact: await impactOf(plan, { call: 'deleteTopic', name }) }];
   });
   for (const { name, stored, impact } of pruned.flat()) {
     planUnbinding(plan, name);

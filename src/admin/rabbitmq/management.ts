@@ -3,7 +3,7 @@
 import type { Access } from '../../client/access.ts';
 import type { Client } from '../../client/client.ts';
 import type { CallOptions } from '../../client/network/call.ts';
-import { type UndoField, validating } from '../../client/operations/operation.ts';
+import type { DestructiveOptions } from '../../client/operation.ts';
 import {
   type AmqpChange,
   CHANGES_MAX,
@@ -16,6 +16,7 @@ import {
   type ReportRows,
   type VhostListing,
 } from '../../model/amqp/management.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import type { RequestOf } from '../../requests/request.ts';
 import { ManagementError, missing, unlessRefused } from './errors.ts';
 
@@ -87,25 +88,29 @@ export class Management {
   }
 
   /** One change that is refused does not stop the others. */
-  async changeAll(
-    vhost: string,
-    changes: readonly AmqpChange[],
-    dryRun = false,
-    undo: UndoField = {},
-  ): Promise<ChangeOutcome[]> {
+  async changeAll(vhost: string, changes: readonly AmqpChange[]): Promise<ChangeOutcome[]> {
     const outcomes: ChangeOutcome[] = [];
     for (const some of chunks(changes, CHANGES_MAX))
-      outcomes.push(...(await this.#call<ChangeOutcome[]>('change', vhost, { changes: some }, dryRun, undo)));
+      outcomes.push(...(await this.#call<ChangeOutcome[]>('change', vhost, { changes: some })));
     return outcomes;
   }
 
-  async change(
+  async change(vhost: string, change: AmqpChange): Promise<Exclude<ChangeOutcome, Refused>> {
+    return unlessRefused((await this.changeAll(vhost, [change]))[0] as ChangeOutcome);
+  }
+
+  /** Purges or deletes a queue, or deletes an exchange, and returns the impact. */
+  async remove(
     vhost: string,
-    change: AmqpChange,
-    dryRun = false,
-    undo: UndoField = {},
-  ): Promise<Exclude<ChangeOutcome, Refused>> {
-    return unlessRefused((await this.changeAll(vhost, [change], dryRun, undo))[0] as ChangeOutcome);
+    name: string,
+    change: 'purge' | 'deleteQueue' | 'deleteExchange',
+    options: DestructiveOptions,
+  ): Promise<Impact> {
+    const json = JSON.stringify({ changes: [{ change, name, ifUnused: false, ifEmpty: false }] });
+    const reply = await this.client.operate({ call: 'amqp', action: 'change', name: vhost, json }, options);
+    const [outcome] = unlessRefused<ChangeOutcome[]>(JSON.parse(reply.json));
+    if (unlessRefused(outcome as ChangeOutcome).existed) return reply.impact;
+    throw missing(`${change === 'deleteExchange' ? 'exchange' : 'queue'} '${name}' in vhost '${vhost}'`);
   }
 
   /** Returns whether a queue has taken the message. */
@@ -133,22 +138,8 @@ export class Management {
     await this.#call('clear', vhost, {});
   }
 
-  async #call<T>(
-    action: RequestOf<'amqp'>['action'],
-    name: string,
-    value: unknown,
-    dryRun = false,
-    undo: UndoField = {},
-  ): Promise<T> {
-    const request = {
-      call: 'amqp',
-      action,
-      name,
-      json: JSON.stringify(value),
-      ...validating({ dryRun }),
-      ...undo,
-    } as const;
-    const { json } = await this.client.call(request, this.options);
+  async #call<T>(action: RequestOf<'amqp'>['action'], name: string, value: unknown): Promise<T> {
+    const { json } = await this.client.call({ call: 'amqp', action, name, json: JSON.stringify(value) }, this.options);
     return unlessRefused<T>(JSON.parse(json));
   }
 }

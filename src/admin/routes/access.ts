@@ -1,11 +1,10 @@
 /** Users, ACL rules, bans and topic modes. */
 
 import { Type } from '@sinclair/typebox';
-import { deleteUser, liftBan, removeRules } from '../../client/operations/access.ts';
 import { ACTIONS, RESOURCE_TYPES, TOPIC_MODES } from '../../model/access/access.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 
@@ -60,8 +59,8 @@ export function userRoutes(api: Api): void {
   api.delete(
     '/users/:name',
     { summary: 'Delete a user and its rules', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params: { name }, query }) =>
-      reporting(await deleteUser(await session.client(), name, query), query),
+    async ({ session, params, run }) =>
+      run.report(await (await session.client()).access().deleteUser(params.name, run.options)),
   );
 }
 
@@ -77,10 +76,9 @@ export function rightsRoutes(api: Api): void {
   api.delete(
     '/acls',
     { summary: 'Remove an ACL rule', access, query: { ...ACL_RULE, ...DRY_RUN }, respondsToDryRun: true },
-    async ({ session, query: { dryRun, ...rule } }) => {
-      const { removed, impact } = await removeRules(await session.client(), [rule], { dryRun });
-      if (removed === 0) throw notFound('the rule');
-      return reporting(impact, { dryRun });
+    async ({ session, query: { dryRun: _, ...rule }, run }) => {
+      if ((await (await session.client()).access().removeRules([rule], run.options)) === 0) throw notFound('the rule');
+      return run.report();
     },
   );
 
@@ -103,7 +101,10 @@ export function rightsRoutes(api: Api): void {
   api.delete(
     '/bans',
     { summary: 'Lift a ban', access, query: { ...BAN, ...DRY_RUN }, respondsToDryRun: true },
-    async ({ session, query }) => reporting(await liftBan(await session.client(), query, query), query),
+    async ({ session, query: { type, name }, run }) => {
+      await (await session.client()).access().unban({ type, name }, run.options);
+      return run.report();
+    },
   );
 
   api.get(

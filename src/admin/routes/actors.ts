@@ -3,14 +3,14 @@ import { isUtf8 } from 'node:buffer';
 import { Type } from '@sinclair/typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isJson } from '../../base/json.ts';
+import { deleteActor, migrateActor, migrateAllActors, setActor } from '../../client/actors/operations.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { deleteActor, migrateActor, migrateAllActors, setActor } from '../../client/operations/actors.ts';
 import { REPLY_REPEATED, REQUEST_ID_CHARS_MAX } from '../../model/components/actor-requests.ts';
 import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { PROPERTY } from '../../records/properties.ts';
 import { type Api, type Bytes, exactly, flag } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
 import { WaitingAsks } from '../waiting-asks.ts';
@@ -122,21 +122,21 @@ function changingRoutes(api: Api): void {
         ...DRY_RUN,
       },
     },
-    async ({ session, params, query, body: { dryRun, ...update }, reply }) => {
+    async ({ session, params, query, body: { dryRun, ...update }, reply, run }) => {
       const actor = { plugin: params.name, key: query.key };
       const outcome = await setActor(await session.client(), actor, update, { dryRun }).catch(failing(reply, 409));
-      return { ...outcome, ...reporting(outcome.impact, { dryRun }) };
+      return { ...outcome, ...run.report(outcome.impact) };
     },
   );
 
   api.delete(
     '/plugins/:name/actor',
     { summary: "Delete a keyed actor's state and alarms", access: 'delegated', query: { ...KEY, ...DRY_RUN } },
-    async ({ session, params, query: { key, ...run }, reply }) => {
-      const outcome = await deleteActor(await session.client(), { plugin: params.name, key }, run).catch(
+    async ({ session, params, query: { key }, reply, run }) => {
+      const outcome = await deleteActor(await session.client(), { plugin: params.name, key }, run.options).catch(
         failing(reply, 409),
       );
-      return { ...outcome, ...reporting(outcome.impact, run) };
+      return { ...outcome, ...run.report(outcome.impact) };
     },
   );
 
@@ -148,20 +148,20 @@ function changingRoutes(api: Api): void {
       query: KEY,
       body: DRY_RUN,
     },
-    async ({ session, params, query, body, reply }) => {
+    async ({ session, params, query, body, reply, run }) => {
       const actor = { plugin: params.name, key: query.key };
       const outcome = await migrateActor(await session.client(), actor, body).catch(failing(reply, 409));
-      return { ...outcome, ...reporting(outcome.impact, body) };
+      return { ...outcome, ...run.report(outcome.impact) };
     },
   );
 
   api.post(
     '/plugins/:name/actors/migrate',
     { summary: 'Migrate the keyed actors that have an old state, for up to 20 s', access: 'delegated', body: DRY_RUN },
-    async ({ session, params, body, reply }) => {
-      const run = { ...body, stopAfterMs: READING_MS_MAX };
-      const outcome = await migrateAllActors(await session.client(), params.name, run).catch(failing(reply, 409));
-      return { ...outcome, ...reporting(outcome.impact, body) };
+    async ({ session, params, body, reply, run }) => {
+      const options = { ...body, stopAfterMs: READING_MS_MAX };
+      const outcome = await migrateAllActors(await session.client(), params.name, options).catch(failing(reply, 409));
+      return { ...outcome, ...run.report(outcome.impact) };
     },
   );
 }

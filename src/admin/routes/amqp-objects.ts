@@ -5,9 +5,8 @@ import type { Arguments, ReportRows } from '../../model/amqp/management.ts';
 import type { ChannelDetails } from '../../model/amqp/reports.ts';
 import { amqpConnections } from '../amqp-connections.ts';
 import type { Api } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { Management } from '../rabbitmq/management.ts';
-import { removeAmqp } from '../rabbitmq/removal.ts';
 import type { Session } from '../session.ts';
 
 export type AmqpDetails<Kind extends 'queues' | 'exchanges'> = ReportRows[Kind] & {
@@ -66,15 +65,15 @@ export function amqpObjectRoutes(api: Api): void {
     api.delete(
       `/amqp/${kind}`,
       { summary: `Delete an AMQP ${kind}`, access, query: { ...query, ...DRY_RUN }, respondsToDryRun: true },
-      async ({ session, query }) =>
-        reporting(await removeAmqp(await managementOf(session), query.vhost, query.name, change, query), query),
+      async ({ session, query, run }) =>
+        run.report(await (await managementOf(session)).remove(query.vhost, query.name, change, run.options)),
     );
 
   api.post(
     '/amqp/queue/purge',
     { summary: "Delete an AMQP queue's ready messages", access, query, body: DRY_RUN, respondsToDryRun: true },
-    async ({ session, query: { vhost, name }, body }) =>
-      reporting(await removeAmqp(await managementOf(session), vhost, name, 'purge', body), body),
+    async ({ session, query, run }) =>
+      run.report(await (await managementOf(session)).remove(query.vhost, query.name, 'purge', run.options)),
   );
 
   api.post(

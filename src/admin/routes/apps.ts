@@ -3,11 +3,10 @@
 import { Type } from '@sinclair/typebox';
 import type { FastifyRequest } from 'fastify';
 import { someOf } from '../../base/text.ts';
-import { noting, validating } from '../../client/operations/operation.ts';
 import { CLUSTER } from '../../model/access/access.ts';
 import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopicOf } from '../../model/budgets/app.ts';
 import type { AppUsage } from '../../model/budgets/app-storage.ts';
-import { NO_IMPACT } from '../../model/operations/impact.ts';
+import { NO_IMPACT, noting } from '../../model/operations/impact.ts';
 import type { AccessReply, AccessRequest } from '../../requests/calls/access.ts';
 import { vhostTopicOf } from '../../settings/amqp.ts';
 import { type Api, flag, natural, oneOf } from '../api.ts';
@@ -17,7 +16,7 @@ import { connectionsOf } from '../apps/connections.ts';
 import { deletionImpact } from '../apps/deletion-impact.ts';
 import { grantRule } from '../apps/rules.ts';
 import { measure } from '../apps/storage.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';
 import type { Session } from '../session.ts';
@@ -219,7 +218,7 @@ export function appRoutes(api: Api): void {
   api.delete(
     '/apps/:name/grants',
     { summary: 'Revoke a grant', access: 'delegated', query: { ...GRANT, ...DRY_RUN }, respondsToDryRun: true },
-    async ({ session, params: { name }, query: { access, topic, dryRun } }) => {
+    async ({ session, params: { name }, query: { access, topic, dryRun }, run }) => {
       requireTeamOrAdmin(session, appNameOf(topic));
       (await Apps.load(api, session)).requireLive(name);
       const remove = [grantRule(name, access, topic)];
@@ -227,12 +226,10 @@ export function appRoutes(api: Api): void {
         call: 'alterAcls',
         add: [],
         remove,
-        ...validating({ dryRun }),
+        validateOnly: dryRun,
       });
       if ('removed' in reply && reply.removed === 0) throw notFound(`a grant for app ${name} to ${access} ${topic}`);
-      return reporting(noting(`App ${name} can no longer ${access === 'produce' ? 'produce to' : access} ${topic}.`), {
-        dryRun,
-      });
+      return run.report(noting(`App ${name} can no longer ${access === 'produce' ? 'produce to' : access} ${topic}.`));
     },
   );
 }

@@ -1,12 +1,11 @@
 /** Nodes, partition groups and supervision trees, and the operator's commands for them. */
 
 import { Type } from '@sinclair/typebox';
-import { removeNode } from '../../client/operations/cluster.ts';
 import { id, type NodeId } from '../../model/ids.ts';
 import { NO_THROTTLE } from '../../model/metadata/throttles.ts';
 import type { ClusterChange } from '../../requests/calls/cluster.ts';
 import type { Api } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid, notFound } from '../errors.ts';
 import type { Session } from '../session.ts';
 
@@ -68,10 +67,12 @@ export function clusterRoutes(api: Api): void {
   api.delete(
     '/cluster/nodes/:node',
     { summary: 'Remove a node', access, query: { replaceWith: Type.Optional(NODE), ...DRY_RUN } },
-    async ({ session, params, query: { dryRun, ...replacement } }) => {
-      const removal = { node: id<NodeId>(numberOf('node', params.node)), ...replacement };
-      const { moves, impact } = await removeNode(await session.client(), removal, { dryRun });
-      return { moves, ...reporting(impact, { dryRun }) };
+    async ({ session, params, query: { replaceWith }, run }) => {
+      const moves = await (await session.admin()).removeNode(numberOf('node', params.node), {
+        replaceWith,
+        ...run.options,
+      });
+      return { moves, ...run.report() };
     },
   );
 

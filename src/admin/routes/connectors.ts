@@ -1,11 +1,11 @@
 /** Lists and manages the connectors of all nodes. */
 import { Type } from '@sinclair/typebox';
+import { replayConnector } from '../../client/connector-replay.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { replayConnector } from '../../client/operations/connectors.ts';
 import { type ConnectorStatus, SAMPLES_MAX } from '../../model/components/connectors.ts';
 import { type Api, flag, natural } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 import { unresolvedIn } from '../monitoring/dead-letters.ts';
 
@@ -71,9 +71,9 @@ export function connectorRoutes(api: Api): void {
         ...DRY_RUN,
       },
     },
-    async ({ session, params, body }) => {
+    async ({ session, params, body, run }) => {
       const replay = { from: body.from === 'begin' ? body.from : { timestamp: body.from }, topic: body.topic };
-      return reporting(await replayConnector(await session.client(), params.name, replay, body), body);
+      return run.report(await replayConnector(await session.client(), params.name, replay, body));
     },
   );
   api.post(

@@ -1,13 +1,12 @@
 /** Searches, redrives and deletes the dead letters of a queue or consumer group. */
 
 import { Type } from '@sinclair/typebox';
-import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
 import type { DeadLetter } from '../../client/queue/dead-letters.ts';
 import { CAUSE_CHARS_MAX } from '../../model/queues/dead-letter-cause.ts';
 import { JOB_ID_CHARS_MAX } from '../../model/queues/job.ts';
 import type { Api } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { notFound } from '../errors.ts';
 import { describedPage, PAGE } from '../lists.ts';
 import { MESSAGE_PAGE, messageJson } from '../messages/json.ts';
@@ -122,20 +121,20 @@ export function deadLetterRoutes(api: Api): void {
   api.post(
     '/dead-letters/:name/redrive',
     { summary: 'Deliver dead letters again', access, body: REDRIVE },
-    async ({ session, params, body: { dryRun, ...redrive }, request }) => {
+    async ({ session, params, body, request, run }) => {
       // A rate-limited redrive takes as long as it needs, and ends if the caller disconnects.
       request.socket.setTimeout(0);
-      const { count, impact } = await redriveDeadLetters(await session.client(), params.name, redrive, { dryRun });
-      return { count, ...reporting(impact, { dryRun }) };
+      const count = await (await session.admin()).deadLetters.redrive(params.name, { ...body, ...run.options });
+      return { count, ...run.report() };
     },
   );
 
   api.post(
     '/dead-letters/:name/discard',
     { summary: 'Mark dead letters as resolved', access, body: SELECTION },
-    async ({ session, params, body: { dryRun, ...selection } }) => {
-      const { count, impact } = await deleteDeadLetters(await session.client(), params.name, selection, { dryRun });
-      return { count, ...reporting(impact, { dryRun }) };
+    async ({ session, params, body, run }) => {
+      const count = await (await session.admin()).deadLetters.delete(params.name, { ...body, ...run.options });
+      return { count, ...run.report() };
     },
   );
 }

@@ -2,13 +2,12 @@
 
 import { Type } from '@sinclair/typebox';
 import { CallboardError } from '../../client/errors.ts';
-import { deleteGroup, resetGroup } from '../../client/operations/groups.ts';
 import type { Position } from '../../client/position.ts';
 import { id, type Offset, type PartitionIndex } from '../../model/ids.ts';
 import { lagByTopic } from '../../requests/group-lag.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid, toApiError } from '../errors.ts';
 import { describedPage, PAGE } from '../lists.ts';
 import { CURSOR, parseCursor } from '../messages/cursor.ts';
@@ -71,20 +70,20 @@ export function groupRoutes(api: Api): void {
   api.delete(
     '/groups/:group',
     { summary: 'Delete an empty group and its offsets', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params, query }) =>
-      reporting(await deleteGroup(await session.client(), params.group, query), query),
+    async ({ session, params, run }) =>
+      run.report(await (await session.admin()).deleteGroup(params.group, run.options)),
   );
 
   api.post(
     '/groups/:group/reset',
     { summary: 'Reset the offsets of an empty group', access, body: RESET },
-    async ({ session, params, body }) => {
-      const reset = { topic: body.topic, to: positionOf(body.to, body.value), partitions: body.partitions };
-      const { partitions: parts, impact } = await resetGroup(await session.client(), params.group, reset, body);
+    async ({ session, params, body: { topic, to, value, partitions }, run }) => {
+      const admin = await session.admin();
+      const parts = await admin.resetGroup(params.group, topic, positionOf(to, value), { partitions, ...run.options });
       if (parts.every(({ error }) => error !== undefined)) throw parts[0]?.error;
       return {
         partitions: parts.map(({ error, ...part }) => ({ ...part, error: error && toApiError(error) })),
-        ...reporting(impact, body),
+        ...run.report(),
       };
     },
   );

@@ -2,7 +2,6 @@
 
 import { Type } from '@sinclair/typebox';
 import type { FastifyReply } from 'fastify';
-import { deleteMirror } from '../../client/operations/mirrors.ts';
 import { MIRROR_MECHANISMS } from '../../model/mirror/spec.ts';
 import { type Api, exactly, natural, oneOf } from '../api.ts';
 import { DRY_RUN } from '../dry-run.ts';
@@ -65,8 +64,7 @@ export function mirrorRoutes(api: Api): void {
         ...DRY_RUN,
       },
     },
-    async ({ session, params, query: { dryRun, ...options } }) =>
-      deleteMirror(await session.client(), params.name, options, { dryRun }),
+    async ({ session, params, query }) => (await session.admin()).mirrors.delete(params.name, { ...query }),
   );
   api.post('/mirrors/:name/pause', { summary: 'Pause a mirror', access }, async ({ session, params }) =>
     (await session.admin()).mirrors.pause(params.name),

@@ -1,10 +1,10 @@
 /** The MQTT sessions and retained messages of the whole cluster, or the caller's part of them. */
 
 import { Type } from '@sinclair/typebox';
-import { deleteRetained, deleteSession } from '../../client/operations/mqtt.ts';
+import { deleteRetained } from '../../client/retained.ts';
 import { SESSION_SORTS, SESSION_STATES, type SessionPage } from '../../model/mqtt/reports.ts';
 import { type Api, natural, oneOf } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
 
@@ -55,10 +55,10 @@ export function mqttRoutes(api: Api): void {
       query: DRY_RUN,
       respondsToDryRun: true,
     },
-    async ({ session, params: { clientId }, query }) => {
-      const impact = await deleteSession(await session.client(), clientId, query);
-      if (impact === null) throw notFound(`MQTT session ${clientId}`);
-      return reporting(impact, query);
+    async ({ session, params: { clientId }, run }) => {
+      const { found } = await (await session.client()).operate({ call: 'deleteMqttSession', clientId }, run.options);
+      if (!found) throw notFound(`MQTT session ${clientId}`);
+      return run.report();
     },
   );
 
@@ -82,9 +82,9 @@ export function mqttRoutes(api: Api): void {
       access,
       query: { filter: Type.String(FILTER), ...DRY_RUN },
     },
-    async ({ session, query }) => {
-      const impact = await deleteRetained(await session.client(), query.filter, query);
-      return { deleted: impact.deleted, ...reporting(impact, query) };
+    async ({ session, query, run }) => {
+      const impact = await deleteRetained(await session.client(), query.filter, run.options);
+      return { deleted: impact.deleted, ...run.report(impact) };
     },
   );
 }

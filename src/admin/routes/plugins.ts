@@ -1,9 +1,8 @@
 /** Lists and manages the plugins of all nodes. */
 
 import { Type } from '@sinclair/typebox';
-import { removePlugin } from '../../client/operations/cluster.ts';
 import type { Api } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 
 const SUMMARIES = { reload: 'Reload a plugin from disk', disable: 'Disable a plugin', enable: 'Enable a plugin' };
@@ -24,9 +23,9 @@ export function pluginRoutes(api: Api): void {
   api.delete(
     '/plugins/:name',
     { summary: 'Remove an added plugin', access: 'delegated', query: DRY_RUN },
-    async ({ session, params, query }) => {
-      const { plugins, impact } = await removePlugin(await session.client(), params.name, query);
-      return { items: plugins, ...reporting(impact, query) };
+    async ({ session, params, run }) => {
+      const items = await (await session.admin()).changePlugin(params.name, 'remove', run.options);
+      return { items, ...run.report() };
     },
   );
   for (const action of ['reload', 'disable', 'enable'] as const)

@@ -1,12 +1,11 @@
 /** Lists the messages of a queue by their state, and opens, cancels, retries or removes them. */
 
 import { Type } from '@sinclair/typebox';
-import { cleanQueue, endMessage } from '../../client/operations/queue-messages.ts';
 import type { QueueEntry } from '../../client/queue/entries.ts';
 import { JOB_ID_CHARS_MAX } from '../../model/queues/job.ts';
 import { MESSAGE_STATES, REMOVABLE_STATES } from '../../model/queues/queue.ts';
 import { type Api, oneOf } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { FIXED_PAGE } from '../lists.ts';
 import { messageJson } from '../messages/json.ts';
@@ -79,17 +78,11 @@ export function queueMessageRoutes(api: Api): void {
   api.post(
     '/queues/:name/clean',
     { summary: 'Remove the messages in one state', access, body: CLEAN },
-    async ({ session, params, body, request }) => {
+    async ({ session, params, body: { state, olderThanMs }, request, run }) => {
       // It takes as long as it needs, and ends if the caller disconnects.
       request.socket.setTimeout(0);
-      const { count, impact } = await cleanQueue(
-        await session.client(),
-        params.name,
-        body.state,
-        body.olderThanMs,
-        body,
-      );
-      return { count, ...reporting(impact, body) };
+      const count = await (await messagesOf(session)).clean(params.name, state, { olderThanMs, ...run.options });
+      return { count, ...run.report() };
     },
   );
 
@@ -115,10 +108,10 @@ export function queueMessageRoutes(api: Api): void {
     api.post(
       `/queues/:name/message/${change}`,
       { summary, access, body: { ...ID, ...DRY_RUN }, respondsToDryRun: true },
-      async ({ session, params: { name }, body }) => {
-        const impact = await endMessage(await session.client(), name, body.id, change, body);
-        if (impact === null) throw await wrongState(session, name, body.id, rule);
-        return reporting(impact, body);
+      async ({ session, params: { name }, body: { id }, run }) => {
+        if (!(await (await messagesOf(session))[change](name, id, run.options)))
+          throw await wrongState(session, name, id, rule);
+        return run.report();
       },
     );
 }

@@ -1,10 +1,8 @@
 /** Work queues and Kafka share groups. */
 
 import { Type } from '@sinclair/typebox';
-import { alterQueue } from '../../client/operations/queue-limits.ts';
-import { deleteQueue, purgeQueue, resetQueue } from '../../client/operations/queues.ts';
 import { type Api, oneOf } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 import { positionOf, RESET } from './groups.ts';
@@ -50,25 +48,25 @@ export function queueRoutes(api: Api): void {
   api.patch(
     '/queues/:name',
     { summary: "Change a queue's settings", access, body: { settings: SETTINGS, ...DRY_RUN } },
-    async ({ session, params, body }) => {
-      const { settings, impact } = await alterQueue(await session.client(), params.name, body.settings, body);
-      return { settings, ...reporting(impact, body) };
+    async ({ session, params, body, run }) => {
+      const settings = await (await session.admin()).queues.alter(params.name, body.settings, run.options);
+      return { settings, ...run.report() };
     },
   );
 
   api.delete(
     '/queues/:name',
     { summary: 'Delete a queue', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params, query }) =>
-      reporting(await deleteQueue(await session.client(), params.name, query), query),
+    async ({ session, params, run }) =>
+      run.report(await (await session.admin()).queues.delete(params.name, run.options)),
   );
 
   api.post(
     '/queues/:name/purge',
     { summary: 'Drop the messages that are not leased', access, body: DRY_RUN },
-    async ({ session, params, body }) => {
-      const { count, impact } = await purgeQueue(await session.client(), params.name, body);
-      return { count, ...reporting(impact, body) };
+    async ({ session, params, run }) => {
+      const count = await (await session.admin()).queues.purge(params.name, run.options);
+      return { count, ...run.report() };
     },
   );
 
@@ -83,13 +81,13 @@ export function queueRoutes(api: Api): void {
   api.post(
     '/queues/:name/reset',
     { summary: 'Restart a queue at another position of a topic', access, body: RESET_QUEUE },
-    async ({ session, params: { name }, body: { topic, to, value, dryRun } }) => {
-      const client = await session.client();
+    async ({ session, params: { name }, body: { topic, to, value }, run }) => {
+      const { queues } = await session.admin();
       const position = positionOf(to, value);
-      if (!(await client.admin().queues.describe(name)).partitions.some((part) => part.topic === topic))
+      if (!(await queues.describe(name)).partitions.some((part) => part.topic === topic))
         throw invalid('topic', `must be a topic in which queue ${name} has offsets`);
-      const { partitions, impact } = await resetQueue(client, name, topic, position, { dryRun });
-      return { partitions: partitions.map((partition) => ({ ...partition })), ...reporting(impact, { dryRun }) };
+      const partitions = await queues.reset(name, topic, position, run.options);
+      return { partitions: partitions.map((partition) => ({ ...partition })), ...run.report() };
     },
   );
 }

@@ -1,11 +1,10 @@
 /** Lists, sets and removes repeating messages. */
 
 import { Type } from '@sinclair/typebox';
-import { removeRepeat } from '../../client/operations/schedules.ts';
 import type { RepeatingMessage, RepeatOptions } from '../../client/queue/repeats.ts';
 import { REPEAT_EVERY_MS_MIN, REPEAT_MS_MAX, REPEAT_NAME_CHARS_MAX } from '../../model/queues/repeat.ts';
 import type { Api } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 import { contentJson, NEW_MESSAGE, outgoingMessage } from '../messages/json.ts';
@@ -66,7 +65,9 @@ export function repeatRoutes(api: Api): void {
   api.delete(
     '/repeats',
     { summary: 'Stop a repeating message', access, query: { ...IDENTITY, ...DRY_RUN }, respondsToDryRun: true },
-    async ({ session, query }) =>
-      reporting(await removeRepeat(await session.client(), query.topic, query.name, query), query),
+    async ({ session, query, run }) => {
+      await (await session.admin()).repeats.remove(query.topic, query.name, run.options);
+      return run.report();
+    },
   );
 }

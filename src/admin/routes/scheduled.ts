@@ -1,11 +1,10 @@
 /** Schedules, lists, reschedules and cancels delayed messages. */
 
 import { Type } from '@sinclair/typebox';
-import { cancelScheduled } from '../../client/operations/schedules.ts';
 import type { DueTime } from '../../client/queue/schedule-sender.ts';
 import type { ScheduledMessage } from '../../client/queue/scheduled-admin.ts';
 import { type Api, natural } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { page } from '../lists.ts';
 import { contentJson, LISTED_MESSAGES_MAX, MESSAGE_PAGE, NEW_MESSAGE, outgoingMessage } from '../messages/json.ts';
@@ -65,7 +64,9 @@ export function scheduledRoutes(api: Api): void {
   api.delete(
     '/scheduled/:handle',
     { summary: 'Cancel a delayed message', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params, query }) =>
-      reporting(await cancelScheduled(await session.client(), params.handle, query), query),
+    async ({ session, params, run }) => {
+      await (await session.admin()).scheduled.cancel(params.handle, run.options);
+      return run.report();
+    },
   );
 }

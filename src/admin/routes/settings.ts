@@ -1,11 +1,9 @@
 /** This node's settings, and changes of the live ones for the whole cluster. */
 
 import { Type } from '@sinclair/typebox';
-import { alterSettings } from '../../client/operations/settings.ts';
-import { NO_IMPACT } from '../../model/operations/impact.ts';
 import { settingDescriptions } from '../../settings/settings.ts';
 import type { Api } from '../api.ts';
-import { DRY_RUN } from '../dry-run.ts';
+import { DRY_RUN, type Run } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 import type { Session } from '../session.ts';
 
@@ -19,13 +17,10 @@ async function describeSettings(session: Session) {
   });
 }
 
-async function change(session: Session, key: string, value: string | null, dryRun: boolean) {
-  const changes = [{ key, value }];
-  const impact = await alterSettings(session, changes, NO_IMPACT, { dryRun });
-  return {
-    dryRun,
-    impact: dryRun ? (await session.call({ call: 'previewAlterSettings', changes })).impact : impact,
-  };
+async function change(session: Session, key: string, value: string | null, run: Run) {
+  const client = await session.client();
+  await client.operate({ call: 'alterSettings', changes: [{ key, value }], validateOnly: false }, run.options, true);
+  return run.report();
 }
 
 export function settingRoutes(api: Api): void {
@@ -46,7 +41,7 @@ export function settingRoutes(api: Api): void {
       respondsToDryRun: true,
       body: { value: Type.Unsafe<string | number | boolean>({ type: ['string', 'number', 'boolean'] }), ...DRY_RUN },
     },
-    ({ session, params, body }) => change(session, params.key, String(body.value), body.dryRun),
+    ({ session, params, body, run }) => change(session, params.key, String(body.value), run),
   );
 
   api.delete(
@@ -57,6 +52,6 @@ export function settingRoutes(api: Api): void {
       query: DRY_RUN,
       respondsToDryRun: true,
     },
-    ({ session, params, query }) => change(session, params.key, null, query.dryRun),
+    ({ session, params, run }) => change(session, params.key, null, run),
   );
 }

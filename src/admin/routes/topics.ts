@@ -2,20 +2,15 @@
 
 import { Type } from '@sinclair/typebox';
 import { fieldsOfSort } from '../../base/sort.ts';
-import { alterTopic } from '../../client/operations/settings.ts';
-import { deleteTopic } from '../../client/operations/topics.ts';
 import { mqttTopicOf } from '../../model/budgets/app.ts';
 import { NO_NODE } from '../../model/metadata/replicas.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
-import { impactUnknown, OPTIONAL_PREVIEW_MS } from '../../model/operations/dependents.ts';
-import { NO_IMPACT } from '../../model/operations/impact.ts';
 import { checkName, checkTopicSettings, TOPIC_SETTINGS, type TopicSettings } from '../../model/topics/topic.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import { type Api, flag } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
-import { emptyTopic } from '../empty-topic.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { DESCRIBED_MAX, describedPage, PAGE, page } from '../lists.ts';
 import { sum } from '../monitoring/collect.ts';
@@ -153,34 +148,27 @@ export function topicRoutes(api: Api): void {
   api.patch(
     '/topics/:name',
     { summary: 'Change settings or add partitions', access, body: { ...CHANGE, ...DRY_RUN } },
-    async ({ session, params: { name }, body: { dryRun, ...body } }) => {
-      const [admin, change] = [await session.admin(), { ...body, settings: settingsOf(body.settings) }];
-      if (dryRun) return { name, dryRun, impact: await admin.alterTopic(name, { ...change, dryRun }) };
-      const preview = await admin
-        .alterTopic(name, { ...change, dryRun: true, timeoutMs: OPTIONAL_PREVIEW_MS })
-        .catch(impactUnknown);
-      const { topic, impact } = await alterTopic(await session.client(), name, change, preview, {});
-      return { name, partitions: topic.partitions.length, settings: topic.settings, impact };
+    async ({ session, params: { name }, body, run }) => {
+      const topic = await (await session.admin()).alterTopic(name, {
+        ...body,
+        settings: settingsOf(body.settings),
+        ...run.options,
+      });
+      const changed = 'partitions' in topic ? { partitions: topic.partitions.length, settings: topic.settings } : {};
+      return { name, ...changed, ...run.report() };
     },
   );
 
   api.delete(
     '/topics/:name',
     { summary: 'Delete a topic and its messages', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params: { name }, query: { dryRun } }) => {
-      const client = await session.client();
-      const impact = await (dryRun
-        ? client.admin().deleteTopic(name, { dryRun })
-        : deleteTopic(client, name, NO_IMPACT, {}));
-      return { dryRun, impact };
-    },
+    async ({ session, params, run }) => run.report(await (await session.admin()).deleteTopic(params.name, run.options)),
   );
 
   api.post(
     '/topics/:name/empty',
-    { summary: "Delete all of a topic's messages for good, and keep the topic", access, body: DRY_RUN },
-    async ({ session, params: { name }, body }) =>
-      reporting(await emptyTopic(api.broker, session, name, body.dryRun), body),
+    { summary: "Delete all of a topic's messages, and keep the topic", access, body: DRY_RUN },
+    async ({ session, params, run }) => run.report(await (await session.admin()).emptyTopic(params.name, run.options)),
   );
 
   api.get(

@@ -1,7 +1,7 @@
 /** Lists, takes back and forgets deletions, purges, resets and shortened retentions. */
 
 import type { Api } from '../api.ts';
-import { DRY_RUN, reporting } from '../dry-run.ts';
+import { DRY_RUN } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 
 export function undoRoutes(api: Api): void {
@@ -19,18 +19,18 @@ export function undoRoutes(api: Api): void {
   api.post(
     '/undo/:id/apply',
     { summary: 'Take an action back', access, body: DRY_RUN },
-    async ({ session, params, body }) => {
-      const { entry, impact } = await (await session.admin()).undo.apply(params.id, body);
-      return { ...entry, ...reporting(impact, body) };
+    async ({ session, params, run }) => {
+      const { entry } = await (await session.admin()).undo.apply(params.id, run.options);
+      return { ...entry, ...run.report() };
     },
   );
 
   api.delete(
     '/undo/:id',
     { summary: 'Make an action final, and free its space', access, query: DRY_RUN },
-    async ({ session, params, query }) => {
-      const { entry, impact } = await (await session.admin()).undo.forget(params.id, query);
-      return { ...entry, ...reporting(impact, query) };
+    async ({ session, params, run }) => {
+      const { entry } = await (await session.admin()).undo.forget(params.id, run.options);
+      return { ...entry, ...run.report() };
     },
   );
 }

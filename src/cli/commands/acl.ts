@@ -2,7 +2,6 @@
 
 import { type Command, Option } from 'commander';
 import type { DelegationSelection } from '../../client/access.ts';
-import { removeRules } from '../../client/operations/access.ts';
 import {
   ACTIONS,
   type AclRule,
@@ -94,11 +93,11 @@ function remove(context: CommandContext): Command {
   return operationAction(context, target, () => {
     const rules = rulesOf(target, target.opts().deny ? 'deny' : 'allow');
     return async (client, run) => {
-      const { removed, impact } = await removeRules(client, rules, run);
+      const removed = await client.access().removeRules(rules, run);
       if (removed === 0)
         throw new CommandError(EXIT.refused, 'there is no such rule', 'Write it as "callboard acl list" shows it.');
       const what = `${removed} of ${rules.length} rules.`;
-      return { result: { removed }, done: `Removed ${what}`, planned: `Would remove ${what}`, impact };
+      return { result: { removed }, done: `Removed ${what}`, planned: `Would remove ${what}` };
     };
   });
 }

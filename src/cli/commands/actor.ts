@@ -11,7 +11,7 @@ import {
   migrateAllActors,
   NO_WAY_BACK,
   setActor,
-} from '../../client/operations/actors.ts';
+} from '../../client/actors/operations.ts';
 import { REPLY_REPEATED } from '../../model/components/actor-requests.ts';
 import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
@@ -127,7 +127,7 @@ function setCommand(context: CommandContext): Command {
       const update = await updateOf(context, state, options);
       const actor = { plugin, key };
       const outcome = await withTimedClient(self, context, (client, limits) =>
-        setActor(client, actor, update, { dryRun: options.dryRun, limits }),
+        setActor(client, actor, update, { dryRun: options.dryRun, ...limits }),
       );
       printChange(context, self, actor, outcome, ['Changed', 'change'], update);
     });
@@ -177,7 +177,7 @@ function deleteCommand(context: CommandContext): Command {
       const actor = { plugin, key };
       if (!yes && !dryRun) await confirm(context, `Delete the state and alarms of ${titleOf(actor)}?`);
       const outcome = await withTimedClient(self, context, (client, limits) =>
-        deleteActor(client, actor, { dryRun, limits }),
+        deleteActor(client, actor, { dryRun, ...limits }),
       );
       printChange(context, self, actor, outcome, ['Deleted', 'delete'], 'all');
     });
@@ -196,11 +196,11 @@ function migrateCommand(context: CommandContext): Command {
       const planned = `Would migrate ${subject}.`;
       await withTimedClient(self, context, async (client, limits) => {
         if (key !== undefined) {
-          const { impact, ...result } = await migrateActor(client, { plugin, key }, { dryRun, limits });
+          const { impact, ...result } = await migrateActor(client, { plugin, key }, { dryRun, ...limits });
           const done = result.existed ? `Migrated ${subject}.` : `Nothing was changed for ${subject}.`;
           return printOutcome(context, self, { result, impact, planned, done });
         }
-        const { impact, ...result } = await migrateAllActors(client, plugin, { dryRun, limits });
+        const { impact, ...result } = await migrateAllActors(client, plugin, { dryRun, ...limits });
         const { migrated, failures, complete } = result;
         const done = [
           `Migrated ${countText(migrated, 'actor')} of ${plugin}.`,

@@ -4,8 +4,7 @@ import type { Command } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import { printable } from '../../base/printable.ts';
 import type { Impact } from '../../model/operations/impact.ts';
-import { impactLines, undoLines } from '../../model/operations/impact-text.ts';
-import type { Undoable } from '../../requests/calls/undo.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
@@ -75,12 +74,6 @@ export function applyCommand(context: CommandContext): Command {
         throw problems ? invalid(problems.map(({ path, message }) => `${locate(file, path)}: ${message}`)) : error;
       });
     if (!dryRun && !yes && (prune || canConfirm(context))) await confirmLosses(context, (await request(true)).changes);
-    const undoable = () =>
-      callAdmin<{ items: Undoable[] }>(self, context, 'GET', '/undo', {}).then(
-        ({ items }) => items,
-        () => null,
-      );
-    const earlier = dryRun || json ? null : await undoable();
     const changes: Change[] = [];
     for (let more = true; more; ) {
       const part = await request(dryRun);
@@ -92,11 +85,6 @@ export function applyCommand(context: CommandContext): Command {
     print(context, json, { dryRun, changes }, () =>
       changes.length === 0 ? 'Nothing to change.' : dryRun ? `Would make ${count}.` : `Made ${count}.`,
     );
-    const isOwn = ({ id, subject }: Undoable): boolean =>
-      !earlier?.some((one) => one.id === id) && changes.some(({ name }) => subject.split(', ').includes(name));
-    const mayUndo = earlier !== null && changes.some(({ destroys }) => destroys !== undefined);
-    for (const entry of (mayUndo && (await undoable())?.filter(isOwn)) || [])
-      print(context, false, null, () => `${printable(entry.subject)}: ${undoLines({ undo: entry })}`);
   });
 }
 

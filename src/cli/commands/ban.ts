@@ -1,7 +1,6 @@
 /** `callboard ban`: keeps addresses or users out, permanently or for a time. */
 
 import { type Command, Option } from 'commander';
-import { liftBan } from '../../client/operations/access.ts';
 import type { Ban } from '../../model/access/access.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
@@ -43,12 +42,8 @@ export function banCommand(context: CommandContext): Command {
     () => async (client, run) => {
       const ban = banOf(remove);
       const what = `the ban on ${ban.name}.`;
-      return {
-        result: ban,
-        done: `Lifted ${what}`,
-        planned: `Would lift ${what}`,
-        impact: await liftBan(client, ban, run),
-      };
+      await client.access().unban(ban, run);
+      return { result: ban, done: `Lifted ${what}`, planned: `Would lift ${what}` };
     },
   );
   const list = clientAction(

@@ -1,7 +1,6 @@
 /** `callboard cluster`: shows, rebalances and recovers a cluster. */
 
 import { Command } from 'commander';
-import { validating } from '../../client/operations/operation.ts';
 import { describeOutage } from '../../model/metadata/health.ts';
 import type {
   ActorStatus,
@@ -240,11 +239,11 @@ function recoverGroups(
       throw new CommandError(EXIT.refused, message, '"callboard cluster status" lists the groups.');
     }
     // One group without any live replica must not keep the others down.
-    const run = { dryRun: invoked.opts().dryRun === true };
+    const validateOnly = invoked.opts().dryRun === true;
     const request = (group: number) =>
-      ({ call: 'changeCluster', change: { kind: 'recover', group }, ...validating(run) }) as const;
+      ({ call: 'changeCluster', change: { kind: 'recover', group }, validateOnly }) as const;
     const results = await Promise.allSettled(
-      applied || run.dryRun ? groups.map(({ group }) => client.call(request(group), limits)) : [],
+      applied || validateOnly ? groups.map(({ group }) => client.call(request(group), limits)) : [],
     );
     const accepted = groups.filter((_group, index) => results[index]?.status !== 'rejected');
     if (accepted.length > 0)

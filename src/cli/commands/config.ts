@@ -3,13 +3,11 @@
 import type { Command } from 'commander';
 import { didYouMean } from '../../base/nearest.ts';
 import { printable } from '../../base/printable.ts';
-import { alterSettings } from '../../client/operations/settings.ts';
 import { type SettingChange, type SettingValue, topicDefaultOf } from '../../model/metadata/live-settings.ts';
-import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
-import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
+import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, print, printResult } from '../command.ts';
-import { impactFor, indented } from '../dependents.ts';
+import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
@@ -106,12 +104,12 @@ async function alter(self: Command, context: CommandContext, changes: readonly S
   const isOfTopics = (key: string): boolean => topicDefaultOf(key) !== null;
   const mayDrop = changes.some(({ key }) => isOfTopics(key) || key === 'groups.offsetRetentionMs');
   await withTimedClient(self, context, async (client, limits) => {
-    const preview = async (brief: RequestLimits): Promise<Impact> =>
-      (await client.call({ call: 'previewAlterSettings', changes }, brief)).impact;
-    const impact = mayDrop
-      ? await alterSettings(client, changes, await impactFor(dryRun, limits, preview), { dryRun, limits })
-      : undefined;
-    if (!mayDrop) await client.call({ call: 'alterSettings', changes, validateOnly: dryRun === true }, limits);
+    const reply = await client.operate(
+      { call: 'alterSettings', changes, validateOnly: false },
+      { ...limits, dryRun },
+      true,
+    );
+    const impact = mayDrop ? reply.impact : undefined;
     if (dryRun) {
       const planned = changes.map(({ key, value }) =>
         value === null ? `Would unset ${key}.` : `Would set ${key} to ${value}.`,
@@ -120,7 +118,7 @@ async function alter(self: Command, context: CommandContext, changes: readonly S
         result: { changes },
         done: '',
         planned: planned.map(printable).join('\n'),
-        impact: impact ?? NO_IMPACT,
+        impact: reply.impact,
       });
       return;
     }

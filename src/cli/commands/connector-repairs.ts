@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
-import { replayConnector } from '../../client/operations/connectors.ts';
+import { replayConnector } from '../../client/connector-replay.ts';
 import { namesOfConnector, type SetAsideResult } from '../../model/components/connectors.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';

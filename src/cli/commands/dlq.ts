@@ -2,9 +2,7 @@
 
 import { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
-import type { Admin, DeadLetter, DeadLetterSelection, MatchCount } from '../../client/index.ts';
-import type { Run } from '../../client/operations/operation.ts';
-import { deleteDeadLetters, redriveDeadLetters } from '../../client/operations/queue-messages.ts';
+import type { Admin, DeadLetter, DeadLetterSelection, DestructiveOptions, Impact } from '../../client/index.ts';
 import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/queues/named-queue.ts';
 import type { RequestLimits } from '../client.ts';
 import { type CommandContext, subcommand } from '../command.ts';
@@ -135,12 +133,11 @@ function select(ids: readonly string[], { all = false, search, cause }: SelectOp
 
 function texts(
   [verb, past]: readonly [string, string],
-  found: MatchCount,
-  { ids = [] }: DeadLetterSelection,
-  { dryRun }: Run,
+  count: number,
+  { ids = [], dryRun }: DeadLetterSelection & DestructiveOptions,
+  impact: Impact,
 ): { done: string; planned: string } {
-  const { count } = found;
-  const what = `${atLeast(found)}${counted(count, 'dead letter')}.`;
+  const what = `${atLeast(impact)}${counted(count, 'dead letter')}.`;
   const [done, planned] = [`${past} ${what}`, `Would ${verb} ${what}`];
   if (count < ids.length)
     throw new CommandError(
@@ -154,21 +151,18 @@ function texts(
 function redrive(name: string, ids: string[], options: SelectOptions & { to?: string; rate?: string }): OperationWork {
   const selection = select(ids, options);
   const messagesPerSecond = options.rate === undefined ? undefined : parseCount(options.rate, 1, 'rate');
-  return async (client, run) => {
-    const { impact, ...found } = await redriveDeadLetters(
-      client,
-      name,
-      { ...selection, to: options.to, messagesPerSecond },
-      run,
-    );
-    return { result: { redriven: found.count }, ...texts(['redrive', 'Redrove'], found, selection, run), impact };
+  return async (client, run, impact) => {
+    const given = { ...selection, to: options.to, messagesPerSecond, ...run };
+    const redriven = await client.admin().deadLetters.redrive(name, given);
+    return { result: { redriven }, ...texts(['redrive', 'Redrove'], redriven, given, impact()) };
   };
 }
 
 function remove(name: string, ids: string[], options: SelectOptions): OperationWork {
   const selection = select(ids, options);
-  return async (client, run) => {
-    const { impact, ...found } = await deleteDeadLetters(client, name, selection, run);
-    return { result: { deleted: found.count }, ...texts(['delete', 'Deleted'], found, selection, run), impact };
+  return async (client, run, impact) => {
+    const given = { ...selection, ...run };
+    const deleted = await client.admin().deadLetters.delete(name, given);
+    return { result: { deleted }, ...texts(['delete', 'Deleted'], deleted, given, impact()) };
   };
 }

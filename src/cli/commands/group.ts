@@ -3,14 +3,11 @@
 import { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
 import type { GroupDescription, GroupPartition, ResetPartition } from '../../client/admin.ts';
-import { deleteGroup, resetGroup } from '../../client/operations/groups.ts';
-import { withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { dependentsOf, dependentsText } from '../dependents.ts';
 import { EXIT } from '../exit.ts';
-import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
-import { operationAction } from '../operation-action.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 import { POSITION_HELP, POSITION_RULES, parsePosition, showResolvedTime } from '../position.ts';
@@ -101,12 +98,12 @@ function reset(context: CommandContext): Command {
     const to = parsePosition(options.to, Date.now());
     showResolvedTime(context.console, to);
     const chosen = options.partition.map((one) => parseCount(one, 0, 'partition'));
-    const change = { topic: options.topic, to, partitions: chosen.length === 0 ? undefined : chosen };
+    const selection = chosen.length > 0 && { partitions: chosen };
     return async (client, run) => {
-      const { partitions, impact } = await resetGroup(client, group, change, run);
+      const partitions = await client.admin().resetGroup(group, options.topic, to, { ...selection, ...run });
       if (partitions.some((part) => part.error !== undefined)) context.setExitCode(EXIT.refused);
       const text = resetText(partitions);
-      return { result: {}, json: partitions.map(resetJson), done: text, planned: text, impact };
+      return { result: {}, json: partitions.map(resetJson), done: text, planned: text };
     };
   });
 }
@@ -129,15 +126,13 @@ function remove(context: CommandContext): Command {
   const self = command('delete', 'Delete empty groups and their committed offsets.', [
     'callboard group delete billing',
   ]).argument('<groups...>');
-  return withTimeout(withDryRun(self)).action(
-    async (groups: readonly string[], { dryRun }: DryRunOption, invoked: Command) => {
-      await withTimedClient(invoked, context, async (client, limits) => {
-        for (const group of groups) {
-          const impact = await deleteGroup(client, group, { dryRun, limits });
-          const texts = { done: `Deleted ${group}.`, planned: `Would delete ${group}.` };
-          printOutcome(context, invoked, { result: { deleted: group }, ...texts, impact });
-        }
-      });
-    },
+  return operationAction(context, self, (groups: readonly string[]) =>
+    groups.map(
+      (group): OperationWork =>
+        async (client, run) => {
+          await client.admin().deleteGroup(group, run);
+          return { result: { deleted: group }, done: `Deleted ${group}.`, planned: `Would delete ${group}.` };
+        },
+    ),
   );
 }

@@ -6,10 +6,10 @@ import { decodePem } from '../../base/text-file.ts';
 import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
-import { deleteMirror } from '../../client/operations/mirrors.ts';
-import { tryImpact } from '../../client/operations/operation.ts';
+import { tryRead } from '../../client/operation.ts';
 import type { MirrorPreview } from '../../model/mirror/reports.ts';
 import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../model/mirror/spec.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
 import { NO_IMPACT } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
@@ -161,14 +161,12 @@ function deleteCommand(context: CommandContext): Command {
     if (discard && !keepTopics) throw usage('--discard needs --keep-topics');
     const choice = deleteTopics || keepTopics ? ({ topics: deleteTopics ? 'delete' : 'keep' } as const) : {};
     const remove = (isDry: boolean) =>
-      call(self, context, (_mirrors, _name, { signal, timeoutMs }, client) =>
-        deleteMirror(client, name, { ...choice, discard }, { dryRun: isDry, limits: { signal, timeoutMs } }),
+      call(self, context, (mirrors, _name, { signal, timeoutMs }) =>
+        mirrors.delete(name, { ...choice, discard, dryRun: isDry, signal, timeoutMs }),
       );
     if (deleteTopics && !dryRun && canConfirm(context)) {
-      const impact = await tryImpact(
-        { limits: { signal: context.signal } },
-        async () => (await remove(true)).impact ?? NO_IMPACT,
-      );
+      const planned = await tryRead(context, () => remove(true));
+      const impact = planned instanceof Error ? impactUnknown(planned) : (planned.impact ?? NO_IMPACT);
       const question = `Delete the mirror ${name} and the topics that it has not promoted, with their queues' and delayed messages?`;
       await confirm(context, [...impactLines(impact), question].join('\n'));
     }

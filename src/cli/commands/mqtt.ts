@@ -2,7 +2,7 @@
 
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.ts';
-import { deleteRetained, deleteSession } from '../../client/operations/mqtt.ts';
+import { deleteRetained } from '../../client/retained.ts';
 import {
   MQTT_PAGE_MAX,
   type RetainedReport,
@@ -129,10 +129,10 @@ function removeSession(context: CommandContext): Command {
     'callboard mqtt session delete meter-7',
   ]);
   return operationAction(context, target.argument('<client-id>'), (clientId: string) => async (client, how) => {
-    const impact = await deleteSession(client, clientId, how);
-    if (impact === null) throw noSession(clientId);
+    const { found } = await client.operate({ call: 'deleteMqttSession', clientId }, how);
+    if (!found) throw noSession(clientId);
     const what = `the session ${printable(clientId)}.`;
-    return { result: { clientId }, done: `Deleted ${what}`, planned: `Would delete ${what}`, impact };
+    return { result: { clientId }, done: `Deleted ${what}`, planned: `Would delete ${what}` };
   });
 }
 

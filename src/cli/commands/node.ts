@@ -1,7 +1,7 @@
 /** `callboard node`: drains and removes cluster nodes. */
 
 import { Command } from 'commander';
-import { removeNode } from '../../client/operations/cluster.ts';
+import { limitsOf } from '../../client/operation.ts';
 import { id, type NodeId } from '../../model/ids.ts';
 import type { ClusterStatus } from '../../requests/calls/cluster.ts';
 import { follow, NO_WAIT, runOperation, STARTED, withWait } from '../cluster-progress.ts';
@@ -49,20 +49,19 @@ function remove(context: CommandContext): Command {
     .option('--replace-with <node>', 'the node that takes over its replicas');
   operationAction(context, self, (text: string, { replaceWith, dryRun, wait }: RemoveOptions) => {
     const node = id<NodeId>(parseCount(text, 0, 'node id'));
-    const replacement =
-      replaceWith === undefined ? {} : { replaceWith: id<NodeId>(parseCount(replaceWith, 0, 'node id')) };
+    const replacement = replaceWith === undefined ? undefined : parseCount(replaceWith, 0, 'node id');
     return async (client, run) => {
-      const { impact } = await removeNode(client, { node, ...replacement }, run);
+      await client.admin().removeNode(node, { ...run, replaceWith: replacement });
       const completed = wait && !dryRun;
       if (completed)
         await follow(
           context,
-          () => client.admin().describeCluster(run.limits),
+          () => client.admin().describeCluster(limitsOf(run)),
           (status) => loadOf(status, node),
         );
       const done = wait ? `Removed node ${node}. Stop it; it can join again only with an empty data folder.` : STARTED;
       const planned = `Would remove node ${node}.`;
-      return { result: { completed, message: dryRun ? planned : done }, done, planned, impact };
+      return { result: { completed, message: dryRun ? planned : done }, done, planned };
     };
   });
   return self.option(...NO_WAIT);

@@ -3,7 +3,6 @@
 import type { Command } from 'commander';
 import { jsonErrorLine } from '../../base/json-file.ts';
 import { printable } from '../../base/printable.ts';
-import { removePlugin } from '../../client/operations/cluster.ts';
 import { PLUGIN_ACTIONS, type PluginAction, type PluginStatus, parseOptions } from '../../model/components/plugins.ts';
 import { MIB } from '../../model/limits.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
@@ -63,9 +62,9 @@ export function pluginCommand(context: CommandContext): Command {
 const remove =
   (name: string): OperationWork =>
   async (client, run) => {
-    const { plugins, impact } = await removePlugin(client, name, run);
+    const plugins = await client.admin().changePlugin(name, 'remove', run);
     const done = plugins.length === 0 ? `Removed ${name}.` : pluginsText(plugins);
-    return { result: { name }, ...(!run.dryRun && { json: plugins }), done, planned: `Would remove ${name}.`, impact };
+    return { result: { name }, ...(!run.dryRun && { json: plugins }), done, planned: `Would remove ${name}.` };
   };
 
 async function readOptions(given: string): Promise<object> {

@@ -2,8 +2,7 @@
 
 import { Command, Option } from 'commander';
 import type { QueueDescription, QueueSettingsChange } from '../../client/index.ts';
-import { alterQueue } from '../../client/operations/queue-limits.ts';
-import { deleteQueue, purgeQueue, resetQueue } from '../../client/operations/queues.ts';
+import { limitsOf } from '../../client/operation.ts';
 import { showBackoff } from '../../model/queues/backoff.ts';
 import { MESSAGE_STATES, QUEUE_DEFAULTS, REMOVABLE_STATES } from '../../model/queues/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
@@ -206,29 +205,29 @@ const setPaused =
 const alter =
   (name: string, change: QueueSettingsChange): OperationWork =>
   async (client, run) => {
-    const { settings, impact } = await alterQueue(client, name, change, run);
-    return { result: { name, settings }, done: `Changed ${name}.`, planned: `Would change ${name}.`, impact };
+    const settings = await client.admin().queues.alter(name, change, run);
+    return { result: { name, settings }, done: `Changed ${name}.`, planned: `Would change ${name}.` };
   };
 
 const purge =
   (name: string): OperationWork =>
   async (client, run) => {
-    const { count: purged, impact } = await purgeQueue(client, name, run);
+    const purged = await client.admin().queues.purge(name, run);
     const what = `${counted(purged, 'message')} from ${name}.`;
-    return { result: { name, purged }, done: `Purged ${what}`, planned: `Would purge ${what}`, impact };
+    return { result: { name, purged }, done: `Purged ${what}`, planned: `Would purge ${what}` };
   };
 
 function reset(name: string, { topic, to }: { topic: string; to: string }): OperationWork {
   const position = parsePosition(to, Date.now());
   return async (client, run) => {
-    const { partitions: changes, impact } = await resetQueue(client, name, topic, position, run);
-    const { partitions } = await client.admin().queues.describe(name, run.limits);
+    const changes = await client.admin().queues.reset(name, topic, position, run);
+    const { partitions } = await client.admin().queues.describe(name, limitsOf(run));
     const json = partitions.map((row) => ({
       ...row,
       ...changes.find((change) => change.topic === row.topic && change.partition === row.partition),
     }));
     const done = table(partitions.map((row) => ({ ...row })));
-    return { result: {}, json, done, planned: table(changes.map((row) => ({ ...row }))), impact };
+    return { result: {}, json, done, planned: table(changes.map((row) => ({ ...row }))) };
   };
 }
 
@@ -245,5 +244,5 @@ const remove =
     result: { deleted: name },
     done: `Deleted ${name}.`,
     planned: `Would delete ${name}.`,
-    impact: await deleteQueue(client, name, run),
+    impact: await client.admin().queues.delete(name, run),
   });

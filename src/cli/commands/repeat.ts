@@ -2,7 +2,6 @@
 
 import { Command } from 'commander';
 import type { RepeatingMessage, RepeatOptions } from '../../client/index.ts';
-import { removeRepeat } from '../../client/operations/schedules.ts';
 import { showTime } from '../../model/units.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, collect, command } from '../command.ts';
@@ -94,9 +93,8 @@ const list =
 
 const remove =
   (topic: string, name: string): OperationWork =>
-  async (client, run) => ({
-    result: { topic, removed: name },
-    done: `Removed ${name} from ${topic}.`,
-    planned: `Would remove ${name} from ${topic}.`,
-    impact: await removeRepeat(client, topic, name, run),
-  });
+  async (client, run) => {
+    await client.admin().repeats.remove(topic, name, run);
+    const what = `${name} from ${topic}.`;
+    return { result: { topic, removed: name }, done: `Removed ${what}`, planned: `Would remove ${what}` };
+  };

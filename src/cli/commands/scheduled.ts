@@ -2,7 +2,6 @@
 
 import { Command } from 'commander';
 import type { ScheduledMessage } from '../../client/index.ts';
-import { cancelScheduled } from '../../client/operations/schedules.ts';
 import { HELD } from '../../model/queues/schedule.ts';
 import { type CommandContext, command } from '../command.ts';
 import { usage } from '../exit.ts';
@@ -51,12 +50,10 @@ function list(topic: string | undefined, options: { limit?: string }): AdminWork
 
 const cancel =
   (handle: string): OperationWork =>
-  async (client, run) => ({
-    result: { cancelled: handle },
-    done: `Cancelled ${handle}.`,
-    planned: `Would cancel ${handle}.`,
-    impact: await cancelScheduled(client, handle, run),
-  });
+  async (client, run) => {
+    await client.admin().scheduled.cancel(handle, run);
+    return { result: { cancelled: handle }, done: `Cancelled ${handle}.`, planned: `Would cancel ${handle}.` };
+  };
 
 function reschedule(handle: string, options: DueOptions): AdminWork {
   const due = parseDue(options);

@@ -4,8 +4,8 @@
 
 import { Command } from 'commander';
 import type { Admin } from '../../client/admin.ts';
-import { alterTopic } from '../../client/operations/settings.ts';
-import { deleteTopic } from '../../client/operations/topics.ts';
+import { CallboardError } from '../../client/errors.ts';
+import { tryRead } from '../../client/operation.ts';
 import { NO_NODE, type ReplicaReport } from '../../model/metadata/replicas.ts';
 import { isReadOnly, writeRefusal } from '../../model/mirror/link.ts';
 import { impactUnknown } from '../../model/operations/dependents.ts';
@@ -17,9 +17,10 @@ import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
-import { dependentsOf, dependentsText, impactFor, indented } from '../dependents.ts';
-import { usage } from '../exit.ts';
-import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
+import { dependentsOf, dependentsText, indented } from '../dependents.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import type { DryRunOption } from '../impact.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, type Row, table } from '../output.ts';
 import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
 
@@ -100,26 +101,20 @@ function alter(context: CommandContext): Command {
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders clicks --set retentionMs=30d',
   ]).argument('<names...>');
-  return withTimeout(withDryRun(withTopicOptions(self))).action(
-    (names: string[], options: TopicOptions & DryRunOption) => {
-      const change = topicChangeOf(options);
-      if (change.partitions === undefined && Object.keys(change.settings).length === 0)
-        throw usage('nothing to change', 'Give --partitions or --set.');
-      return withTimedClient(self, context, async (client, bounds) => {
-        const admin = client.admin();
-        for (const name of names) {
-          const preview = await impactFor(options.dryRun, bounds, (limits) =>
-            admin.alterTopic(name, { ...change, ...limits, dryRun: true }),
-          );
-          const { topic, impact } = options.dryRun
-            ? { topic: null, impact: preview }
-            : await alterTopic(client, name, change, preview, { limits: bounds });
-          const done = topic === null ? '' : `Changed ${name}: ${partitionsOf(topic)}.`;
-          printOutcome(context, self, { result: topic ?? { name }, done, planned: `Would change ${name}.`, impact });
-        }
-      });
-    },
-  );
+  return operationAction(context, withTopicOptions(self), (names: string[], options: TopicOptions) => {
+    const change = topicChangeOf(options);
+    if (change.partitions === undefined && Object.keys(change.settings).length === 0)
+      throw usage('nothing to change', 'Give --partitions or --set.');
+    return names.map(
+      (name): OperationWork =>
+        async (client, run) => {
+          const topic = await client.admin().alterTopic(name, { ...change, ...run });
+          const planned = `Would change ${name}.`;
+          if (!('partitions' in topic)) return { result: { name }, done: '', planned };
+          return { result: topic, done: `Changed ${name}: ${partitionsOf(topic)}.`, planned };
+        },
+    );
+  });
 }
 
 interface DeleteOptions extends DryRunOption {
@@ -133,35 +128,48 @@ function remove(context: CommandContext): Command {
   ])
     .argument('<names...>')
     .option('--yes', 'skip the confirmation prompt');
-  return withTimeout(withDryRun(self)).action(async (names: readonly string[], { yes, dryRun }: DeleteOptions) => {
-    const preview = (admin: Admin, name: string, bounds: RequestLimits) =>
-      impactFor(dryRun, bounds, (limits) => admin.deleteTopic(name, { ...limits, dryRun: true }));
-    if (!yes && !dryRun && canConfirm(context)) {
-      const question = (messages = 'all stored messages'): string => `Delete ${names.join(', ')} and ${messages}?`;
-      const unknown = (error: Error): string => `${impactLines(impactUnknown(error))}\n${question()}`;
-      const text = await withTimedClient(self, context, async (client, bounds) => {
-        let impacts = '';
-        let stored = 0;
-        let isCounted = true;
-        for (const name of names) {
-          const impact = await preview(client.admin(), name, bounds);
-          impacts += `${name}:${indented(impactLines(impact))}\n`;
-          stored += impact.deleted;
-          isCounted &&= impact.notes.length === 0;
-        }
-        return impacts + question(isCounted ? messagesText(stored) : undefined);
-      }).catch((error) => (context.signal.aborted ? Promise.reject(error) : unknown(error)));
-      await confirm(context, text);
-    }
-    await withTimedClient(self, context, async (client, bounds) => {
-      for (const name of names) {
-        const planned = await preview(client.admin(), name, bounds);
-        const impact = dryRun ? planned : await deleteTopic(client, name, planned, { limits: bounds });
-        const result = dryRun ? { name } : { deleted: name };
-        printOutcome(context, self, { result, done: `Deleted ${name}.`, planned: `Would delete ${name}.`, impact });
-      }
-    });
+  return operationAction(context, self, async (names: readonly string[], { yes, dryRun }: DeleteOptions) => {
+    const seen = !yes && !dryRun && canConfirm(context) ? await confirmDeletion(context, self, names) : undefined;
+    return names.map(
+      (name): OperationWork =>
+        async (client, run) => {
+          await client
+            .admin()
+            .deleteTopic(name, { ...run, seen: seen?.get(name) })
+            .catch(explainGrowth);
+          const result = dryRun ? { name } : { deleted: name };
+          return { result, done: `Deleted ${name}.`, planned: `Would delete ${name}.` };
+        },
+    );
   });
+}
+
+/** Shows the impact of each deletion, and returns what its dry run has seen. */
+async function confirmDeletion(context: CommandContext, self: Command, names: readonly string[]) {
+  const seen = new Map<string, string | undefined>();
+  const question = (messages = 'all stored messages'): string => `Delete ${names.join(', ')} and ${messages}?`;
+  const unknown = (error: Error): string => `${impactLines(impactUnknown(error))}\n${question()}`;
+  const text = await withTimedClient(self, context, async (client, bounds) => {
+    let [impacts, stored, isCounted] = ['', 0, true];
+    for (const name of names) {
+      const onImpact = (_impact: unknown, marks: string | undefined): void => void seen.set(name, marks);
+      const found = await tryRead(bounds, (limits) =>
+        client.admin().deleteTopic(name, { ...limits, dryRun: true, onImpact }),
+      );
+      const impact = found instanceof CallboardError ? impactUnknown(found) : found;
+      impacts += `${name}:${indented(impactLines(impact))}\n`;
+      stored += impact.deleted;
+      isCounted &&= impact.notes.length === 0;
+    }
+    return impacts + question(isCounted ? messagesText(stored) : undefined);
+  }).catch((error) => (context.signal.aborted ? Promise.reject(error) : unknown(error)));
+  await confirm(context, text);
+  return seen;
+}
+
+function explainGrowth(error: CallboardError): never {
+  if (error.code !== 'VERSION_CONFLICT') throw error;
+  throw new CommandError(EXIT.refused, error.message, 'Stop the producers, or add --yes to delete whatever it holds.');
 }
 
 const partitionsOf = ({ partitions }: Topic): string => counted(partitions.length, 'partition');

@@ -55,8 +55,8 @@ const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplyi
 const changing =
   (action: 'apply' | 'forget', done: string, planned: string) =>
   (id: string): OperationWork =>
-  async (client, { dryRun = false, limits }) => {
-    const { entry, impact } = await client.admin().undo[action](id.trim().toLowerCase(), { dryRun, ...limits });
+  async (client, run) => {
+    const { entry } = await client.admin().undo[action](id.trim().toLowerCase(), run);
     const what = `"${entry.action} ${printable(entry.subject)}" of ${minuteText(entry.at)}.`;
-    return { result: entry, done: `${done} ${what}`, planned: `${planned} ${what}`, impact };
+    return { result: entry, done: `${done} ${what}`, planned: `${planned} ${what}` };
   };

@@ -5,7 +5,7 @@ import { addAbortSignal } from 'node:stream';
 import type { Command } from 'commander';
 import { decodeText } from '../../base/text-file.ts';
 import type { UserOptions } from '../../client/index.ts';
-import { deleteUser } from '../../client/operations/access.ts';
+import { limitsOf } from '../../client/operation.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { trimSecret } from '../credentials.ts';
@@ -117,9 +117,9 @@ function remove(context: CommandContext): Command {
     '<name>',
   );
   return operationAction(context, target, (name: string) => async (client, run) => {
-    const stoppedObjects = run.dryRun ? null : await watchStoppedObjects(client.access(), run.limits);
-    const impact = await deleteUser(client, name, run);
+    const stoppedObjects = run.dryRun ? null : await watchStoppedObjects(client.access(), limitsOf(run));
+    await client.access().deleteUser(name, run);
     const stopped = (await stoppedObjects?.()) ?? '';
-    return { result: { name }, done: `Deleted ${name}.${stopped}`, planned: `Would delete ${name}.`, impact };
+    return { result: { name }, done: `Deleted ${name}.${stopped}`, planned: `Would delete ${name}.` };
   });
 }

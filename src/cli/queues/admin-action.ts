@@ -1,6 +1,9 @@
 /** The common shape of the queue commands: one admin call, whose result is printed as text or JSON. */
+
 import type { Command } from 'commander';
-import type { Admin, MatchCount } from '../../client/index.ts';
+import type { Admin } from '../../client/index.ts';
+import { isLowerBound } from '../../client/queue/match-count.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import { clientAction, type Work } from '../client-action.ts';
 import type { CommandContext } from '../command.ts';
 import { plain } from '../record.ts';
@@ -28,4 +31,4 @@ export function cell(content: Uint8Array | string | null): string {
 }
 
 /** Precedes the count of a dry run that has not examined every message. */
-export const atLeast = ({ count, countMax }: MatchCount): string => (count < countMax ? 'at least ' : '');
+export const atLeast = ({ notes }: Impact): string => (isLowerBound(notes) ? 'at least ' : '');

@@ -3,7 +3,7 @@
 import { printable } from '../../base/printable.ts';
 import type { Admin, CleanState, ListOrder, MessageState, QueueEntry } from '../../client/index.ts';
 import type { CallOptions } from '../../client/network/call.ts';
-import { cleanQueue, endMessage } from '../../client/operations/queue-messages.ts';
+import { limitsOf } from '../../client/operation.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { OperationWork } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
@@ -117,10 +117,11 @@ export const endMessageWork =
   (name: string, id: string): OperationWork =>
   async (client, run) => {
     const { done, key, hint } = ENDINGS[action];
-    const impact = await endMessage(client, name, id, action, run);
-    if (impact === null) throw wrongState(await find(client.admin(), name, id, run.limits), id, hint);
+    const admin = client.admin();
+    if (!(await admin.queues.messages[action](name, id, run)))
+      throw wrongState(await find(admin, name, id, limitsOf(run)), id, hint);
     const what = `${id} in ${name}.`;
-    return { result: { name, [key]: id }, done: `${done} ${what}`, planned: `Would ${action} ${what}`, impact };
+    return { result: { name, [key]: id }, done: `${done} ${what}`, planned: `Would ${action} ${what}` };
   };
 
 const retryMessage =
@@ -153,10 +154,9 @@ export function cleanMessages(
   if (/^\s*0*[1-9]\d*\s*$/.test(olderThan ?? ''))
     throw usage(`--older-than needs a unit, as in ${olderThan?.trim()}d or ${olderThan?.trim()}h`);
   const olderThanMs = olderThan === undefined ? undefined : parseDelay(olderThan);
-  return async (client, run) => {
-    const { impact, ...found } = await cleanQueue(client, name, state, olderThanMs, run);
-    const { count } = found;
-    const what = `${atLeast(found)}${counted(count, `${state} message`)} from ${name}.`;
-    return { result: { name, count }, done: `Removed ${what}`, planned: `Would remove ${what}`, impact };
+  return async (client, run, impact) => {
+    const count = await client.admin().queues.messages.clean(name, state, { olderThanMs, ...run });
+    const what = `${atLeast(impact())}${counted(count, `${state} message`)} from ${name}.`;
+    return { result: { name, count }, done: `Removed ${what}`, planned: `Would remove ${what}` };
   };
 }

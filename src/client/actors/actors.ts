@@ -23,7 +23,7 @@ import { CallboardError, invalidOption, toError } from '../errors.ts';
 import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { CALL_OPTIONS, callOptions, checkOptions, DESTRUCTIVE_CALL_OPTIONS, pick, rulesOf } from '../option-check.ts';
+import { CALL_OPTIONS, callOptions, checkOptions, pick, rulesOf, STRICT_CALL_OPTIONS } from '../option-check.ts';
 import { positive } from '../options.ts';
 import type { RequestOptions } from '../queue/request-reply.ts';
 import type { ReceivedMessage } from '../received-message.ts';
@@ -202,20 +202,20 @@ export class Actors<State = unknown> {
    */
   async set(key: string, update: ActorUpdate<State>, options: CallOptions = {}): Promise<ActorChanged> {
     const { reporter } = this.#host.connection;
-    checkOptions(reporter, 'actors.set()', options, DESTRUCTIVE_CALL_OPTIONS);
+    checkOptions(reporter, 'actors.set()', options, STRICT_CALL_OPTIONS);
     checkOptions(reporter, 'the second argument of actors.set()', update, UPDATE_MEMBERS);
     return this.#change(key, changeOf(update ?? {}), options);
   }
 
   /** Removes an actor's state and alarms. The messages that wait for it are then handled by a new actor. */
   async delete(key: string, options: CallOptions = {}): Promise<ActorChanged> {
-    checkOptions(this.#host.connection.reporter, 'actors.delete()', options, DESTRUCTIVE_CALL_OPTIONS);
+    checkOptions(this.#host.connection.reporter, 'actors.delete()', options, STRICT_CALL_OPTIONS);
     return this.#change(key, { op: 'delete' }, options);
   }
 
   /** Stores an actor's state in the shape of the running code. Code with a lower `version` is refused from then on. */
   async migrate(key: string, options: CallOptions = {}): Promise<ActorChanged> {
-    checkOptions(this.#host.connection.reporter, 'actors.migrate()', options, DESTRUCTIVE_CALL_OPTIONS);
+    checkOptions(this.#host.connection.reporter, 'actors.migrate()', options, STRICT_CALL_OPTIONS);
     return this.#change(key, { op: 'migrate' }, options);
   }
 

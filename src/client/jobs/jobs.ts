@@ -7,7 +7,7 @@ import { graceOf, type WorkerCloseOptions } from '../handlers.ts';
 import { type Interceptor, interceptSend } from '../interceptors.ts';
 import type { OutgoingMessage } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
-import { advice, CALL_NAMES, checkOptions, DESTRUCTIVE_CALL_OPTIONS, pick, rulesOf } from '../option-check.ts';
+import { advice, CALL_NAMES, checkOptions, pick, rulesOf, STRICT_CALL_OPTIONS } from '../option-check.ts';
 import { duration, positive } from '../options.ts';
 import { QueueAdmin } from '../queue/queue-admin.ts';
 import { QUEUE_RUN_OPTIONS, type QueueConsumer, type QueueRunOptions } from '../queue/queue-consumer.ts';
@@ -130,8 +130,8 @@ const SCHEDULE_OPTIONS = {
   },
 };
 const RESULT_OPTIONS = {
-  ...DESTRUCTIVE_CALL_OPTIONS,
-  names: new Set([...DESTRUCTIVE_CALL_OPTIONS.names, 'arrivalMs']),
+  ...STRICT_CALL_OPTIONS,
+  names: new Set([...STRICT_CALL_OPTIONS.names, 'arrivalMs']),
 };
 const ARRIVAL_MS = 2_000;
 const GONE: readonly CallboardError['code'][] = ['UNKNOWN_TOPIC', 'UNKNOWN_QUEUE'];
@@ -170,7 +170,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     this.#setup = new Setup(host, name, options);
     this.#sender = new JobSender(host, name);
     this.#events = new EventFeed(host, name, (error) => this.#errors.transient(error));
-    this.#messages = new QueueMessages(host.connection, host.topics);
+    this.#messages = new QueueMessages(host.connection, host.topics, false);
     this.#waiters = new ResultWaiters(host, name);
     this.#tokenPrefix = host.connection.options.world.random.uuid().replaceAll('-', '').slice(-15);
   }
@@ -192,7 +192,7 @@ export class Jobs<Types extends JobTypes<Types> = UntypedJobs> {
     options: CallOptions = {},
   ): Promise<{ -readonly [Index in keyof New]: Job<JobResult<Types[New[Index]['name']]>> }> {
     const { reporter } = this.#host.connection;
-    checkOptions(reporter, 'addBulk()', options, DESTRUCTIVE_CALL_OPTIONS);
+    checkOptions(reporter, 'addBulk()', options, STRICT_CALL_OPTIONS);
     if (!Array.isArray(jobs)) throw invalidOption('addBulk() takes an array such as [{ name, data }]');
     const prepared = jobs.map((job: NewJob<UntypedJobs>) => {
       checkOptions(reporter, 'a job of addBulk()', job, BULK_MEMBERS);

@@ -8,7 +8,8 @@ import { fault } from '../../model/faults.ts';
 import type { PartitionIndex } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { protectedQueue } from '../../model/operations/protection.ts';
+import { type Consumer, dropping, noting, seenAt } from '../../model/operations/impact.ts';
+import { messagesText } from '../../model/operations/impact-text.ts';
 import { causeOf } from '../../model/queues/dead-letter-cause.ts';
 import { ownIdOf } from '../../model/queues/job.ts';
 import { deadLetterTopicOf, type QueueDefinition, retryTopicOf } from '../../model/queues/named-queue.ts';
@@ -20,8 +21,8 @@ import { CallboardError, invalidOption, toError } from '../errors.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { type UndoField, undoing } from '../operations/operation.ts';
-import { callOptions, checkOptions } from '../option-check.ts';
+import { type DestructiveOptions, Operation } from '../operation.ts';
+import { callOptions, checkOptions, destructiveOptions } from '../option-check.ts';
 import { notNegative, positive, requiredName } from '../options.ts';
 import { findOffsets } from '../position.ts';
 import { ReceivedMessage } from '../received-message.ts';
@@ -30,7 +31,7 @@ import { pause } from '../wait.ts';
 import { messageOf } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
 import { findAllFinished, jobNameOf } from './job-lookup.ts';
-import { EXAMINED_MAX, type MatchCount } from './match-count.ts';
+import { boundNotes, EXAMINED_MAX, exactly, type MatchCount } from './match-count.ts';
 import { QueueView } from './queue-view.ts';
 
 /** A message that a queue or group has given up on. */
@@ -91,6 +92,8 @@ interface Scan {
   unexamined: number;
   start?: Place | undefined;
   rest?: Place;
+  /** That of a dry run, which notes the end offsets. */
+  operation?: Operation | undefined;
 }
 
 type Place = { readonly partition: number; readonly offset: number };
@@ -104,16 +107,21 @@ const SURVEYED_BYTES_MAX = 64 * MIB;
 const SURVEY = { budget: SURVEYED_MAX, bytes: SURVEYED_BYTES_MAX, unexamined: 0 };
 const LIST_OPTIONS = callOptions('ids search cause jobName before limit');
 /** An ignored condition would select every dead letter. */
-const DELETE_OPTIONS = callOptions('ids search cause jobName before limit undo', { strict: true });
-const REDRIVE_OPTIONS = callOptions('ids search cause jobName before limit to messagesPerSecond', { strict: true });
+const DELETE_OPTIONS = destructiveOptions('ids search cause jobName before limit');
+const REDRIVE_OPTIONS = destructiveOptions('ids search cause jobName before limit to messagesPerSecond');
 
 /** Lists, redrives and deletes the dead letters of a queue or group. It is `admin.deadLetters`. */
 export class DeadLetters {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
+  readonly #within: Operation | undefined;
 
-  /** Use `client.admin().deadLetters` instead. */
-  constructor(connection: ReconnectingConnection, topics: Topics) {
+  /**
+   * Use `client.admin().deadLetters` instead.
+   * @param within the operation of which a deletion is a part.
+   */
+  constructor(connection: ReconnectingConnection, topics: Topics, within?: Operation) {
+    this.#within = within;
     this.#connection = connection;
     this.#topics = topics;
   }
@@ -172,41 +180,91 @@ export class DeadLetters {
   /** Counts the dead letters that {@link delete} would resolve. Unless it is given ids, it reads at most 1,000. */
   async count(name: string, options: DeadLetterSelection = {}): Promise<MatchCount> {
     checkOptions(this.#connection.reporter, 'deadLetters.count()', options, DELETE_OPTIONS);
-    return this.#count(name, options, async ({ letters }) => letters);
+    return this.#count(name, options);
   }
 
   /** Like {@link count}, for {@link redrive}. It is refused if the redrive would be. */
   async countRedrive(name: string, options: RedriveOptions = {}): Promise<MatchCount> {
     checkOptions(this.#connection.reporter, 'deadLetters.countRedrive()', options, REDRIVE_OPTIONS);
+    return this.#countRedrive(name, options);
+  }
+
+  async #countRedrive(name: string, options: RedriveOptions, operation?: Operation): Promise<MatchCount> {
     const { target, checksIds } = await this.#planRedrive(name, options);
     let isValidated = false;
-    return this.#count(name, options, async (page) => {
+    return this.#count(name, options, operation, async (page) => {
       if (!isValidated) await this.#validateRedrive(name, page.queue, target, options);
       isValidated = true;
       return checksIds ? this.#withFreeIds(name, page, options) : page.letters;
     });
   }
 
-  /** Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. */
-  async delete(name: string, options: DeadLetterSelection & UndoField = {}): Promise<number> {
+  /**
+   * Marks dead letters as resolved and returns their number. The topic keeps them until its retention ends. A dry run counts
+   * like {@link count}.
+   */
+  async delete(name: string, options: DeadLetterSelection & DestructiveOptions = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.delete()', options, DELETE_OPTIONS);
-    const { definitions } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
-    if (options.ids === undefined && definitions[0]?.settings.protected)
-      throw CallboardError.from(protectedQueue(name, 'its dead letters can be deleted only by id'));
+    const operation = this.#within ?? new Operation(this.#connection, options, true);
+    const found = operation.isDryRun
+      ? await this.#count(name, options, operation)
+      : exactly(await this.#delete(name, options, operation));
+    if (operation.isDryRun) await this.#checkDeletion(name, options);
+    if (this.#within) return found.count;
+    const consumer = options.onImpact && (await this.#consumerOf(name, options));
+    if (consumer) operation.finish(() => dropping(consumer, found.count, ...boundNotes(found)));
+    return found.count;
+  }
+
+  /** The broker refuses a request for no dead letter if their queue is protected. */
+  async #checkDeletion(name: string, options: DeadLetterSelection): Promise<void> {
+    const [part] = options.ids === undefined ? await this.#partitions(name, options) : [];
+    if (part === undefined) return;
+    await this.#connection.call({ call: 'declareQueue', queue: part.queue }, options);
+    await this.#connection.call(
+      { call: 'removeMessages', queue: part.queue, positions: [], validateOnly: true },
+      options,
+    );
+  }
+
+  async #delete(name: string, options: DeadLetterSelection, operation: Operation): Promise<number> {
+    await this.#checkDeletion(name, options);
+    const isProtected = options.ids !== undefined && (await this.#definition(name, options)).settings.protected;
     let count = 0;
-    for await (const { queue, letters } of this.#pages(name, options))
+    for await (const { queue, letters } of this.#pages(name, options, isProtected ? 1 : PAGE_MESSAGES))
       count += (
-        await this.#connection.call(
-          { call: 'removeMessages', queue, positions: positionsOf(letters), ...undoing(options) },
-          options,
-        )
+        await operation.call({ call: 'removeMessages', queue, positions: positionsOf(letters) }, undefined, true)
       ).count;
     return count;
   }
 
-  /** Moves dead letters back to their consumers, each exactly once, and returns their number. A job stays failed while its id is in use. */
-  async redrive(name: string, options: RedriveOptions = {}): Promise<number> {
+  /** The queue, group or component to which the dead letters belong. */
+  async #consumerOf(name: string, options: CallOptions): Promise<Consumer> {
+    if ((await this.#definition(name, options)).kind !== 'unused') return { kind: 'queue', name };
+    const group = await this.#connection.call({ call: 'describeGroup', group: name }, options).catch(() => undefined);
+    return group?.owner ?? { kind: 'group', name };
+  }
+
+  /**
+   * Moves dead letters back to their consumers, each exactly once, and returns their number. A job stays failed while its id is
+   * in use. A dry run counts like {@link countRedrive}.
+   */
+  async redrive(name: string, options: RedriveOptions & DestructiveOptions = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'deadLetters.redrive()', options, REDRIVE_OPTIONS);
+    const operation = new Operation(this.#connection, options, false);
+    const found = operation.isDryRun
+      ? await this.#countRedrive(name, options, operation)
+      : exactly(await this.#redrive(name, options));
+    const [{ count }, notes] = [found, boundNotes(found)];
+    const consumer = options.onImpact && (await this.#consumerOf(name, options));
+    if (consumer === undefined) return count;
+    const everyReader = `Every consumer of topic ${options.to} gets ${messagesText(count)}, even if it has processed the originals.`;
+    const effects = [{ ...consumer, dropped: 0, repeated: count }];
+    operation.finish(() => (options.to === undefined ? { deleted: 0, effects, notes } : noting(everyReader, ...notes)));
+    return count;
+  }
+
+  async #redrive(name: string, options: RedriveOptions): Promise<number> {
     const { rate, target, checksIds } = await this.#planRedrive(name, options);
     let moveTo = target;
     let count = 0;
@@ -272,9 +330,15 @@ export class DeadLetters {
   async #count(
     name: string,
     options: DeadLetterSelection,
-    select: (page: { queue: PartitionQueueRef; letters: DeadLetter[] }) => Promise<DeadLetter[]>,
+    operation?: Operation,
+    select = async ({ letters }: { queue: PartitionQueueRef; letters: DeadLetter[] }) => letters,
   ): Promise<MatchCount> {
-    const scan = { budget: options.ids === undefined ? EXAMINED_MAX : Infinity, bytes: Infinity, unexamined: 0 };
+    const scan = {
+      budget: options.ids === undefined ? EXAMINED_MAX : Infinity,
+      bytes: Infinity,
+      unexamined: 0,
+      operation,
+    };
     let count = 0;
     for await (const page of this.#pages(name, options, PAGE_MESSAGES, scan)) count += (await select(page)).length;
     const { search, cause, jobName, before, limit = Infinity } = options;
@@ -401,7 +465,7 @@ export class DeadLetters {
 
   async *#pages(
     name: string,
-    options: DeadLetterSelection,
+    options: DeadLetterSelection & Pick<DestructiveOptions, 'seen'>,
     messagesMax = PAGE_MESSAGES,
     scan: Scan = { budget: Infinity, bytes: Infinity, unexamined: 0 },
   ) {
@@ -413,7 +477,11 @@ export class DeadLetters {
     const ids = options.ids && (await this.#placesOf(name, options.ids, options));
     const partitions = await this.#partitions(name, options);
     const { generation } = this.#connection.cluster;
-    for (const { queue, begin, end } of partitions.slice(start.partition)) {
+    scan.operation?.saw('partitions', partitions.length);
+    for (const { queue, begin, end: present } of partitions.slice(start.partition)) {
+      const mark = `end.${queue.topic}.${queue.partition}`;
+      const end = Math.min(present, seenAt(options.seen, mark) ?? present);
+      scan.operation?.saw(mark, end);
       const first = queue.partition === start.partition ? Math.max(begin, start.offset) : begin;
       const wanted = ids
         ?.filter(({ partition }) => partition === queue.partition)

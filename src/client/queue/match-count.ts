@@ -1,5 +1,7 @@
 /** Counts the messages that a condition selects, without reading a whole backlog. */
 
+import { messagesText } from '../../model/operations/impact-text.ts';
+
 /** The true number is from `count` to `countMax`. They differ if there were too many messages to examine. */
 export interface MatchCount {
   readonly count: number;
@@ -22,3 +24,14 @@ export function countBefore(present: number, start: number, cut: number, end: nu
   const gaps = Math.max(0, end - start - present);
   return { count: Math.max(0, span - gaps), countMax: Math.min(present, span) };
 }
+
+const NOT_EXAMINED = 'more may be affected; they were not examined.';
+
+export const exactly = (count: number): MatchCount => ({ count, countMax: count });
+
+export function boundNotes(...counts: readonly MatchCount[]): string[] {
+  const unexamined = counts.reduce((sum, { count, countMax }) => sum + countMax - count, 0);
+  return unexamined > 0 ? [`Up to ${messagesText(unexamined)} ${NOT_EXAMINED}`] : [];
+}
+
+export const isLowerBound = (notes: readonly string[]): boolean => notes.some((note) => note.endsWith(NOT_EXAMINED));

@@ -1,11 +1,11 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
 
 import type { TopicId } from '../../model/ids.ts';
+import type { Impact } from '../../model/operations/impact.ts';
 import { resultsTopicOf } from '../../model/queues/job.ts';
 import { needsIndex, type QueueDefinition, WHOLE_BACKLOG } from '../../model/queues/named-queue.ts';
 import {
   QUEUE_DEFAULTS,
-  type QueueRef,
   type QueueReport,
   type QueueSettings,
   type QueueTotals,
@@ -14,22 +14,23 @@ import {
 import { CallboardError, invalidOption } from '../errors.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
-import type { CallOptions, DryRunOptions } from '../network/call.ts';
+import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { type UndoField, undoing, validating } from '../operations/operation.ts';
+import { type DestructiveOptions, limitsOf, Operation, operate } from '../operation.ts';
 import {
   advice,
   CALL_NAMES,
   CALL_OPTIONS,
   checkOptions,
-  DRY_RUN_OPTIONS,
-  LENIENT_DRY_RUN_OPTIONS,
+  DESTRUCTIVE_OPTIONS,
+  LENIENT_DESTRUCTIVE_OPTIONS,
   rulesOf,
 } from '../option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
 import { type QueueSettingsChange, queueSettingsOf } from '../settings.ts';
 import type { Topics } from '../topics.ts';
 import { ensureJobTopic } from './ensure-topic.ts';
+import { impactOfLimits } from './limits-impact.ts';
 import { QueueMessages } from './queue-messages.ts';
 import { reportChanges, withDefaults } from './settings-change.ts';
 
@@ -66,10 +67,17 @@ export interface QueueDescription extends QueueCounts {
   readonly partitions: readonly (TopicPartition & QueueCounts & { readonly start: number })[];
 }
 
+/** Where a reset moves a queue in one partition. */
+export interface QueueReset extends TopicPartition {
+  /** The first unfinished offset before the reset. */
+  readonly from: number;
+  readonly to: number;
+  readonly dropped: number;
+  readonly repeated: number;
+}
+
 const COUNTS = ['ready', 'leased', 'delayed', 'parked'] as const;
 const TOTALS = ['delivered', 'acked', 'retried', 'expired', 'deadLettered', 'dropped'] as const;
-
-const UNDOABLE_OPTIONS = { ...DRY_RUN_OPTIONS, names: new Set([...DRY_RUN_OPTIONS.names, 'undo']) };
 
 export const DECLARE_OPTIONS = rulesOf<DeclareQueueOptions & CallOptions>(
   { ...CALL_NAMES, topics: 1, from: 1, settings: 1, filter: 1 },
@@ -95,7 +103,7 @@ export class QueueAdmin {
   constructor(connection: ReconnectingConnection, topics: Topics) {
     this.#connection = connection;
     this.#topics = topics;
-    this.messages = new QueueMessages(connection, topics);
+    this.messages = new QueueMessages(connection, topics, true);
   }
 
   /** Creates the queue, or adds topics and settings to it. */
@@ -130,14 +138,20 @@ export class QueueAdmin {
    * Changes settings. Null resets one to the value that a new queue has.
    * @example await queues.alter('work', { paused: true, concurrencyMax: null });
    */
-  async alter(name: string, change: QueueSettingsChange, options: DryRunOptions = {}): Promise<QueueSettings> {
-    checkOptions(this.#connection.reporter, 'queues.alter()', options, LENIENT_DRY_RUN_OPTIONS);
+  async alter(
+    name: string,
+    change: QueueSettingsChange,
+    options: Omit<DestructiveOptions, 'seen'> = {},
+  ): Promise<QueueSettings> {
+    checkOptions(this.#connection.reporter, 'queues.alter()', options, LENIENT_DESTRUCTIVE_OPTIONS);
     const settings = await this.#resolve(name, change, options);
+    const impact = options?.onImpact && (await impactOfLimits(this, name, settings, options));
     const { definition } = await this.#connection.call(
-      { call: 'defineQueue', name, settings, ...validating(options) },
+      { call: 'defineQueue', name, settings, ...(options?.dryRun && { validateOnly: true }) },
       options,
     );
     if (!options?.dryRun) await this.#retainResults(name, settings, options);
+    if (impact) options.onImpact?.(impact, undefined);
     return { ...QUEUE_DEFAULTS, ...definition.settings };
   }
 
@@ -167,31 +181,37 @@ export class QueueAdmin {
   }
 
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
-  async purge(name: string, options: DryRunOptions & UndoField = {}): Promise<number> {
-    checkOptions(this.#connection.reporter, 'queues.purge()', options, UNDOABLE_OPTIONS);
-    return this.#countEach(name, options, async (queue, { ready, delayed, parked }) => {
-      const reply = await this.#connection.call(
-        { call: 'purgeQueue', queue, ...validating(options), ...undoing(options) },
-        options,
-      );
-      return options?.dryRun ? { count: ready + delayed + parked } : reply;
-    });
+  async purge(name: string, options: DestructiveOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'queues.purge()', options, DESTRUCTIVE_OPTIONS);
+    const operation = new Operation(this.#connection, options, true);
+    const { parts } = await this.#find(name, options);
+    const { count } = sums(
+      ['count'],
+      await operation.callEach(parts.map(({ queue }) => ({ call: 'purgeQueue' as const, queue }))),
+    );
+    operation.finish();
+    return count;
   }
 
   /** Retries or dead-letters the parked poison messages, and returns their number. */
   async unpark(name: string, action: 'retry' | 'dead-letter', options: CallOptions = {}): Promise<number> {
     checkOptions(this.#connection.reporter, 'queues.unpark()', options, CALL_OPTIONS);
-    return this.#countEach(name, options, (queue) =>
-      this.#connection.call({ call: 'unparkQueue', queue, action }, options),
-    );
+    const { parts } = await this.#find(name, options);
+    const unpark = ({ queue }: QueueReport) => this.#connection.call({ call: 'unparkQueue', queue, action }, options);
+    return sums(['count'], await Promise.all(parts.map(unpark))).count;
   }
 
   /** Restarts the queue at a position of one topic. Acks and leases in that topic are forgotten. */
-  async reset(name: string, topic: string, position: Position, options: DryRunOptions & UndoField = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'queues.reset()', options, UNDOABLE_OPTIONS);
+  async reset(
+    name: string,
+    topic: string,
+    position: Position,
+    options: DestructiveOptions = {},
+  ): Promise<QueueReset[]> {
+    checkOptions(this.#connection.reporter, 'queues.reset()', options, DESTRUCTIVE_OPTIONS);
     const to =
       typeof position === 'object' && 'offset' in position ? wireOffset(position.offset) : wirePosition(position);
-    const { id } = await this.#topics.refresh(topic, options);
+    const { id } = await this.#topics.refresh(topic, limitsOf(options));
     const { definition, parts: all } = await this.#find(name, options);
     if (definition.kind === 'indexed')
       throw new CallboardError(
@@ -201,26 +221,23 @@ export class QueueAdmin {
           hint: `To take back a purge or a clean, find its id with "callboard undo list". To deliver all of ${topic} again, delete the queue, and create it with its settings and --from beginning.`,
         },
       );
-    const parts = all.filter(({ queue }) => 'topic' in queue && queue.topic === id);
+    const parts = all.flatMap(({ queue }) => ('topic' in queue && queue.topic === id ? queue : []));
     if (parts.length === 0) throw invalidOption(`queue ${name} has no offsets in topic ${topic}`);
-    if (typeof to === 'number') {
-      const asked = parts.flatMap(({ queue }) =>
-        'topic' in queue ? { topic: id, partition: queue.partition, at: 'end' as const } : [],
-      );
-      const ends = await this.#connection.call({ call: 'offsets', parts: asked }, options);
-      for (const end of ends.parts) if ('offset' in end) checkResetOffset(to, end);
-    }
-    await Promise.all(
-      parts.map(({ queue }) =>
-        this.#connection.call({ call: 'resetQueue', queue, to, ...validating(options), ...undoing(options) }, options),
-      ),
-    );
+    parts.sort((one, other) => one.partition - other.partition);
+    const operation = new Operation(this.#connection, options, true);
+    const replies = await operation.callEach(parts.map((queue) => ({ call: 'resetQueue' as const, queue, to })));
+    operation.finish();
+    return parts.flatMap(({ partition }, index) => {
+      const { from, to = 0, impact } = replies[index] ?? {};
+      const { dropped = 0, repeated = 0 } = impact?.effects[0] ?? {};
+      return from === undefined ? [] : { topic, partition, from, to, dropped, repeated };
+    });
   }
 
-  /** Deletes the queue's settings and progress. Its topics and dead letters remain. */
-  async delete(name: string, options: CallOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'queues.delete()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'dropQueue', name }, options);
+  /** Deletes the queue's settings and progress, and returns what that drops. Its topics and dead letters remain. */
+  async delete(name: string, options: DestructiveOptions = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'queues.delete()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    return (await operate(this.#connection, { call: 'dropQueue', name }, options, true)).impact;
   }
 
   async #resolve(
@@ -252,15 +269,6 @@ export class QueueAdmin {
     return definitions[0]?.kind === 'indexed';
   }
 
-  async #countEach(
-    name: string,
-    options: CallOptions,
-    call: (queue: QueueRef, report: QueueReport) => Promise<{ count: number }>,
-  ): Promise<number> {
-    const { parts } = await this.#find(name, options);
-    return sums(['count'], await Promise.all(parts.map((part) => call(part.queue, part)))).count;
-  }
-
   async #find(
     name: string,
     options: CallOptions,
@@ -289,15 +297,6 @@ export async function declareForWorker(
   const definition = await new QueueAdmin(connection, topics).declare(name, options);
   reportChanges(connection.reporter, settings, before, definition);
   return definition;
-}
-
-/** Partitions are reset one by one, so an offset that one of them would refuse must be refused before the first. */
-export function checkResetOffset(to: number, { partition, offset }: { partition: number; offset: number }): void {
-  if (to > offset)
-    throw new CallboardError(
-      'OFFSET_OUT_OF_RANGE',
-      `the offset must be from 0 to ${offset} in partition ${partition}, got ${to}`,
-    );
 }
 
 const topicsOf = (parts: readonly QueueReport[]): Set<TopicId> =>

@@ -2,7 +2,8 @@
 
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { protectedQueue } from '../../model/operations/protection.ts';
+import { dropping, type Impact, moreThanSeen, NO_IMPACT, seenAt } from '../../model/operations/impact.ts';
+import { messagesText } from '../../model/operations/impact-text.ts';
 import {
   isJobId,
   JOB_ID_CHARS_MAX,
@@ -15,8 +16,14 @@ import { parseHandle, type ScheduleHandle } from '../../model/queues/schedule.ts
 import { CallboardError, invalidOption, onCode } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { type UndoField, undoing } from '../operations/operation.ts';
-import { callOptions, checkOptions, DESTRUCTIVE_CALL_OPTIONS } from '../option-check.ts';
+import { type DestructiveOptions, limitsOf, Operation } from '../operation.ts';
+import {
+  callOptions,
+  checkOptions,
+  DESTRUCTIVE_OPTIONS,
+  destructiveOptions,
+  STRICT_CALL_OPTIONS,
+} from '../option-check.ts';
 import { type Duration, duration, oneOf, requiredName } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { DeadLetters } from './dead-letters.ts';
@@ -32,7 +39,7 @@ import {
   sourcesOf,
 } from './entry-sources.ts';
 import { FINAL_STATES, findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
-import { addCounts, EXAMINED_MAX, type MatchCount, NO_MATCHES } from './match-count.ts';
+import { addCounts, boundNotes, EXAMINED_MAX, exactly, type MatchCount, NO_MATCHES } from './match-count.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
 import { QueueView } from './queue-view.ts';
 
@@ -68,14 +75,23 @@ export interface RetryFailedOptions extends CallOptions {
 export type MessageCounts = Record<Exclude<MessageState, 'completed' | 'cancelled'>, number> &
   Partial<Record<'completed' | 'cancelled', number>>;
 
+/** The messages of a state that a count or a clean takes. If it is bounded, they are those from before a time. */
+interface Selection {
+  readonly view: QueueView;
+  readonly isBounded: boolean;
+  readonly before: number;
+  isOld(draft: Draft): boolean;
+}
+
 /** Where a message without a job id is. */
 type Place =
   | { readonly handle: ScheduleHandle }
   | { readonly queue: QueueRef; readonly position: number; readonly isDeadLetter?: true };
 
 const LIST_OPTIONS = callOptions('state name order cursor limit', { strict: true });
-const CLEAN_OPTIONS = callOptions('olderThanMs undo', { strict: true });
-const REMOVE_OPTIONS = callOptions('undo', { strict: true });
+const COUNT_OPTIONS = callOptions('olderThanMs', { strict: true });
+const CLEAN_OPTIONS = destructiveOptions('olderThanMs');
+const OTHER_READERS = 'A delayed message is not in its topic yet, so no other reader of the topic gets it either.';
 const RETRY_OPTIONS = callOptions('name', { strict: true });
 const ORDERS = ['newest', 'oldest'] as const;
 /** How many messages are read at a time for a filter or a change. */
@@ -125,9 +141,14 @@ async function countUnstored(view: QueueView, state: MessageState): Promise<numb
 export class QueueMessages {
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
+  readonly #keeps: boolean;
 
-  /** Use `client.admin().queues.messages` instead. */
-  constructor(connection: ReconnectingConnection, topics: Topics) {
+  /**
+   * Use `client.admin().queues.messages` instead.
+   * @param keeps an operator's removals can be undone, and an application's cannot.
+   */
+  constructor(connection: ReconnectingConnection, topics: Topics, keeps: boolean) {
+    this.#keeps = keeps;
     this.#connection = connection;
     this.#topics = topics;
   }
@@ -226,19 +247,8 @@ export class QueueMessages {
    * Ends an unfinished message, and aborts its signal if it is running. Resolves with false if it had finished otherwise.
    * Cancelling a delayed message also keeps it from the other readers of its topic.
    */
-  async cancel(queue: string, id: string, options: CallOptions = {}): Promise<boolean> {
-    const view = await this.#open('cancel()', queue, options, id);
-    if (view.isJobs) {
-      if ((await view.call({ call: 'changeMessage', queue: { name: queue }, action: 'cancel', id })).changed)
-        return true;
-      // The response to a first request may have been lost.
-      const job = (await findJobs(view, [id])).get(id);
-      if (job !== undefined) return job.state === 'cancelled';
-    }
-    const place = await placeOf(view, id);
-    if (place === undefined || 'isDeadLetter' in place) return false;
-    if ('handle' in place) return whileScheduled(view.call({ call: 'cancelScheduled', ...place.handle }));
-    return (await view.call({ call: 'changeMessage', ...place, action: 'cancel' })).changed;
+  cancel(queue: string, id: string, options: DestructiveOptions = {}): Promise<boolean> {
+    return this.#end('cancel', queue, id, options);
   }
 
   /** Makes a delayed, retrying or failed message ready now. A failed one gets all its attempts again. False for any other. */
@@ -285,90 +295,167 @@ export class QueueMessages {
    * Removes a message that is not running, without a record. In a job queue, it also removes all finished jobs that have
    * had the id. Resolves with false if there is none, or the latest is running. A delayed message is also kept from the other readers of its topic.
    */
-  async remove(queue: string, id: string, options: CallOptions & UndoField = {}): Promise<boolean> {
-    checkOptions(this.#connection.reporter, 'remove()', options, REMOVE_OPTIONS);
+  remove(queue: string, id: string, options: DestructiveOptions = {}): Promise<boolean> {
+    return this.#end('remove', queue, id, options);
+  }
+
+  async #end(action: 'cancel' | 'remove', queue: string, id: string, options: DestructiveOptions): Promise<boolean> {
+    checkOptions(this.#connection.reporter, `${action}()`, options, DESTRUCTIVE_OPTIONS);
     checkId(id);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
-    if (!view.isJobs) return changeByPlace(view, id, 'remove');
-    const { changed, remaining } = await view.call({
-      call: 'changeMessage',
-      queue: { name: queue },
-      action: 'remove',
-      id,
-    });
-    const isRemoved = changed || (await changeByPlace(view, id, 'remove'));
-    if (remaining === undefined) await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
-    const finished = await findAllFinished(view, id, remaining, remaining !== undefined);
-    for (const [outcomes, { message }] of finished) await outcomes.remove(message.offset);
-    if (isRemoved || finished.length === 0) return isRemoved;
-    if (remaining?.includes('running') === false) return true;
-    const { messages } = await view.call({ call: 'findJobs', queue: { name: queue }, ids: [id] });
-    return messages[0]?.state !== 'running';
+    view.operation = new Operation(this.#connection, options, this.#keeps && action === 'remove');
+    const isEnded = await (action === 'cancel' ? cancel : remove)(view, id);
+    const isInScheduler = isEnded && !view.isJobs && parseHandle(id) !== null;
+    view.operation.finish((impact) => (isInScheduler ? ofScheduler(queue, 1) : impact));
+    return isEnded;
   }
 
   /** Counts the messages that {@link clean} would remove. It reads at most 1,000 of them. */
   async count(queue: string, state: CleanState, options: CleanOptions = {}): Promise<MatchCount> {
-    const { view, ageMs, before, isOld } = await this.#select('count()', queue, state, options);
-    let total = NO_MATCHES;
-    let budget = EXAMINED_MAX;
-    for (const source of await sourcesOf(view, state)) {
-      const all = { count: source.count, countMax: source.count };
-      const known = ageMs === 0 ? all : ((await source.countOlder?.(before)) ?? { ...all, count: 0 });
-      // Only its messages tell how much of a log of outcomes is markers, or belongs to other queues.
-      const mayHaveOthers = source.count <= budget && (state === 'failed' || source.markers !== undefined);
-      const examined = mayHaveOthers || known.count < known.countMax ? Math.min(budget, source.count) : 0;
-      budget -= examined;
-      const matches = await countMatches(source, examined, isOld);
-      const countMax = Math.min(known.countMax, matches + source.count - examined);
-      const count = examined === source.count ? matches : Math.min(countMax, Math.max(known.count, matches));
-      total = addCounts(total, { count, countMax: Math.max(count, countMax) });
-    }
-    return total;
+    checkOptions(this.#connection.reporter, 'count()', options, COUNT_OPTIONS);
+    return countSelected(await this.#select(queue, state, options), state);
   }
 
-  /** Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. */
-  async clean(queue: string, state: CleanState, options: CleanOptions & UndoField = {}): Promise<number> {
-    const { view, ageMs, before, isOld } = await this.#select('clean()', queue, state, options);
+  /**
+   * Removes the messages of any state but `running`, and returns their number. After an error, some may be removed. A dry
+   * run counts like {@link count}.
+   */
+  async clean(queue: string, state: CleanState, options: CleanOptions & DestructiveOptions = {}): Promise<number> {
+    checkOptions(this.#connection.reporter, 'clean()', options, CLEAN_OPTIONS);
+    const selection = await this.#select(queue, state, options);
+    const { view } = selection;
+    const areResults = state === 'completed' || state === 'cancelled';
+    const [part] = areResults ? [] : await view.parts();
+    // The broker refuses this for a protected queue.
+    if (part) await view.call({ call: 'removeMessages', queue: part.queue, positions: [], validateOnly: true });
+    const operation = new Operation(this.#connection, options, this.#keeps);
+    view.operation = operation;
+    operation.saw('time', view.now);
+    if (state === 'delayed' && (options.seen !== undefined || operation.isDryRun))
+      await checkUnchanged(selection, operation, seenAt(options.seen, 'delayed'));
+    const found = operation.isDryRun
+      ? await countSelected(selection, state)
+      : exactly(await this.#clean(selection, state, options));
+    const isInScheduler = state === 'delayed' && !view.isJobs && found.count > 0;
+    if (operation.isDryRun && isInScheduler) await checkScheduled(view);
+    operation.finish((): Impact => {
+      const notes = boundNotes(found);
+      if (areResults) return { ...NO_IMPACT, deleted: found.count, notes };
+      return isInScheduler
+        ? ofScheduler(queue, found.count)
+        : dropping({ kind: 'queue', name: queue }, found.count, ...notes);
+    });
+    return found.count;
+  }
+
+  async #clean(
+    { view, isBounded, before, isOld }: Selection,
+    state: CleanState,
+    options: DestructiveOptions,
+  ): Promise<number> {
     if (state === 'completed' || state === 'cancelled') {
       const topic = await resultsOf(view, state);
-      if (topic === undefined || (ageMs > 0 && before <= 0)) return 0;
+      if (topic === undefined || (isBounded && before <= 0)) return 0;
       const outcomes = await Outcomes.open(view, topic, RESULT_PARTITIONS[state]);
       const [younger, end] = await outcomes.offsetsFrom(before);
-      return outcomes.removeAll(outcomes.start, ageMs === 0 ? end : younger);
+      return outcomes.removeAll(outcomes.start, isBounded ? younger : end);
     }
     if (state !== 'failed') return changeAll(view, await sourcesOf(view, state), 'remove', isOld);
-    const { timeoutMs, signal } = options;
-    const deadLetters = new DeadLetters(this.#connection, this.#topics);
-    const deleted = await deadLetters.delete(queue, {
-      timeoutMs,
-      signal,
-      ...undoing(options),
-      ...(ageMs > 0 && { before: Math.max(0, before) }),
-    });
-    return deleted + (await changeAll(view, await heldSources(view, state), 'remove', isOld));
+    const letters = { ...limitsOf(options), ...(isBounded && { before: Math.max(0, before) }) };
+    const count = await new DeadLetters(this.#connection, this.#topics, view.operation).delete(view.name, letters);
+    return count + (await changeAll(view, await heldSources(view, state), 'remove', isOld));
   }
 
-  async #select(where: string, queue: string, state: CleanState, options: CleanOptions) {
-    checkOptions(this.#connection.reporter, where, options, CLEAN_OPTIONS);
+  async #select(queue: string, state: CleanState, options: CleanOptions & DestructiveOptions): Promise<Selection> {
     oneOf('state', state, REMOVABLE_STATES);
     const ageMs = duration('olderThanMs', options.olderThanMs ?? 0);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
-    if (view.definition.settings.protected && state !== 'completed' && state !== 'cancelled')
-      throw CallboardError.from(protectedQueue(queue, `its ${state} messages cannot be cleaned`));
     if (state === 'delayed' && ageMs > 0 && !view.isJobs)
       throw invalidOption('olderThanMs cannot be used with the delayed messages of a plain queue');
-    const before = view.now - ageMs;
+    const seenTime = seenAt(options.seen, 'time');
+    const isBounded = ageMs > 0 || seenTime !== undefined;
+    const before = (seenTime ?? view.now) - ageMs + Number(seenTime !== undefined && ageMs === 0);
     // A message in a scheduler has no time but the one at which it is due.
-    const isOld = ({ message }: Draft): boolean => ageMs === 0 || (message.offset >= 0 && message.timestamp < before);
+    const isOld = ({ message }: Draft): boolean =>
+      message.offset < 0 ? ageMs === 0 : !isBounded || message.timestamp < before;
     await countUnstored(view, state);
-    return { view, ageMs, before, isOld };
+    return { view, isBounded, before, isOld };
   }
 
   async #open(where: string, queue: string, options: CallOptions, ...ids: unknown[]): Promise<QueueView> {
-    checkOptions(this.#connection.reporter, where, options, DESTRUCTIVE_CALL_OPTIONS);
+    checkOptions(this.#connection.reporter, where, options, STRICT_CALL_OPTIONS);
     ids.forEach(checkId);
     return QueueView.open(this.#connection, this.#topics, queue, options);
   }
+}
+
+async function countSelected({ view, isBounded, before, isOld }: Selection, state: CleanState): Promise<MatchCount> {
+  let total = NO_MATCHES;
+  let budget = EXAMINED_MAX;
+  for (const source of await sourcesOf(view, state)) {
+    const all = { count: source.count, countMax: source.count };
+    const known = !isBounded ? all : ((await source.countOlder?.(before)) ?? { ...all, count: 0 });
+    // Only its messages tell how much of a log of outcomes is markers, or belongs to other queues.
+    const mayHaveOthers = source.count <= budget && (state === 'failed' || source.markers !== undefined);
+    const examined = mayHaveOthers || known.count < known.countMax ? Math.min(budget, source.count) : 0;
+    budget -= examined;
+    const matches = await countMatches(source, examined, isOld);
+    const countMax = Math.min(known.countMax, matches + source.count - examined);
+    const count = examined === source.count ? matches : Math.min(countMax, Math.max(known.count, matches));
+    total = addCounts(total, { count, countMax: Math.max(count, countMax) });
+  }
+  return total;
+}
+
+const ofScheduler = (name: string, count: number): Impact => ({
+  ...dropping({ kind: 'queue', name }, count, OTHER_READERS),
+  deleted: count,
+});
+
+/** A scheduler does not know when a message came, so later ones cannot be spared. */
+async function checkUnchanged(selection: Selection, operation: Operation, seen: number | undefined): Promise<void> {
+  const { countMax } = await countSelected(selection, 'delayed');
+  operation.saw('delayed', countMax);
+  if (seen !== undefined && countMax > seen) throw CallboardError.from(moreThanSeen(messagesText(countMax - seen)));
+}
+
+/** The dry run of one cancellation checks the right to delete from the topic. */
+async function checkScheduled(view: QueueView): Promise<void> {
+  const source = (await sourcesOf(view, 'delayed')).find(({ count }) => count > 0);
+  const [first] = (await source?.read([], 1))?.drafts ?? [];
+  if (first !== undefined) await changeByPlace(view, first.id, 'remove');
+}
+
+async function cancel(view: QueueView, id: string): Promise<boolean> {
+  if (view.isJobs) {
+    if ((await view.call({ call: 'changeMessage', queue: { name: view.name }, action: 'cancel', id })).changed)
+      return true;
+    // The response to a first request may have been lost.
+    const job = (await findJobs(view, [id])).get(id);
+    if (job !== undefined) return job.state === 'cancelled';
+  }
+  const place = await placeOf(view, id);
+  if (place === undefined || 'isDeadLetter' in place) return false;
+  if ('handle' in place) return whileScheduled(view.call({ call: 'cancelScheduled', ...place.handle }));
+  return (await view.call({ call: 'changeMessage', ...place, action: 'cancel' })).changed;
+}
+
+async function remove(view: QueueView, id: string): Promise<boolean> {
+  if (!view.isJobs) return changeByPlace(view, id, 'remove');
+  const { changed, remaining } = await view.call({
+    call: 'changeMessage',
+    queue: { name: view.name },
+    action: 'remove',
+    id,
+  });
+  const isRemoved = changed || (await changeByPlace(view, id, 'remove'));
+  if (remaining === undefined) await Promise.all(FINAL_STATES.map((state) => countUnstored(view, state)));
+  const finished = await findAllFinished(view, id, remaining, remaining !== undefined);
+  for (const [outcomes, { message }] of finished) await outcomes.remove(message.offset);
+  if (isRemoved || finished.length === 0) return isRemoved;
+  if (remaining?.includes('running') === false) return true;
+  const { messages } = await view.call({ call: 'findJobs', queue: { name: view.name }, ids: [id] });
+  return messages[0]?.state !== 'running';
 }
 
 /** Retries or removes an unfinished or parked message. It also removes the dead letter of a plain queue. */

@@ -7,12 +7,12 @@ import { deadLetterTopicOf, type QueueDefinition } from '../../model/queues/name
 import type { QueueReport } from '../../model/queues/queue.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { headerText, PROPERTY } from '../../records/properties.ts';
-import type { ReplyOf, Request, RequestOf } from '../../requests/request.ts';
+import { effectOf, isDestructive, type ReplyOf, type Request, type RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
 import { CallboardError, onCode } from '../errors.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { type UndoField, undoing } from '../operations/operation.ts';
+import type { Operation } from '../operation.ts';
 import type { Topics } from '../topics.ts';
 
 export class QueueView {
@@ -20,9 +20,11 @@ export class QueueView {
   readonly definition: QueueDefinition;
   /** The broker's time when the view was opened, in Unix ms. */
   readonly now: number;
+  /** Makes the view's destructive requests. */
+  operation: Operation | undefined;
   readonly #connection: ReconnectingConnection;
   readonly #topics: Topics;
-  readonly #options: CallOptions & UndoField;
+  readonly #options: CallOptions;
   readonly #generation: number;
   readonly #resolved = new Map<string, Promise<Topic | undefined>>();
   #parts: Promise<readonly QueueReport[]> | undefined;
@@ -47,9 +49,9 @@ export class QueueView {
     connection: ReconnectingConnection,
     topics: Topics,
     name: string,
-    given: CallOptions & UndoField,
+    given: CallOptions,
   ): Promise<QueueView> {
-    const options = { timeoutMs: given.timeoutMs, signal: given.signal, ...undoing(given) };
+    const options = { timeoutMs: given.timeoutMs, signal: given.signal };
     const reply = await connection.call({ call: 'queueDefinitions', name }, options);
     const [definition] = reply.definitions;
     if (definition === undefined)
@@ -67,8 +69,9 @@ export class QueueView {
   }
 
   call<R extends Request>(request: R): Promise<ReplyOf<R['call']>> {
-    const undo = (request.call === 'changeMessage' || request.call === 'removeMessages') && undoing(this.#options);
-    return this.#connection.call({ ...request, ...undo } as R, this.#options, this.#generation);
+    if (this.operation && isDestructive(request) && effectOf(request) === 'destroy')
+      return this.operation.call(request, this.#generation, true) as Promise<ReplyOf<R['call']>>;
+    return this.#connection.call(request, this.#options, this.#generation);
   }
 
   parts(): Promise<readonly QueueReport[]> {

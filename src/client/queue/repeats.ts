@@ -7,10 +7,17 @@ import type { RepeatReport } from '../../requests/calls/scheduling.ts';
 import { crc32c } from '../checksum.ts';
 import { invalidOption } from '../errors.ts';
 import { type Message, type OutgoingMessage, refuseDeduplication } from '../message.ts';
-import type { CallOptions, DryRunOptions } from '../network/call.ts';
+import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { validating } from '../operations/operation.ts';
-import { advice, CALL_NAMES, callOptions, checkOptions, LENIENT_DRY_RUN_OPTIONS, rulesOf } from '../option-check.ts';
+import { type DestructiveOptions, operate } from '../operation.ts';
+import {
+  advice,
+  CALL_NAMES,
+  callOptions,
+  checkOptions,
+  LENIENT_DESTRUCTIVE_OPTIONS,
+  rulesOf,
+} from '../option-check.ts';
 import { type Duration, duration } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { buffersOf, contentOf } from './content.ts';
@@ -145,12 +152,12 @@ export class RepeatAdmin {
   }
 
   /** Stops the ticks. One that is already due may still arrive. @throws CallboardError UNKNOWN_SCHEDULED */
-  async remove(topic: string, name: string, options: DryRunOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'repeats.remove()', options, LENIENT_DRY_RUN_OPTIONS);
+  async remove(topic: string, name: string, options: DestructiveOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'repeats.remove()', options, LENIENT_DESTRUCTIVE_OPTIONS);
     if (typeof topic !== 'string' || typeof name !== 'string')
       throw invalidOption('repeats.remove() takes a topic and a name');
     const { id } = await this.#topics.refresh(topic, options);
-    await this.#connection.call({ call: 'removeRepeat', topic: id, name, ...validating(options) }, options);
+    await operate(this.#connection, { call: 'removeRepeat', topic: id, name }, options);
   }
 
   async #select(

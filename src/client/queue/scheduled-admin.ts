@@ -14,10 +14,10 @@ import { Records } from '../../records/record.ts';
 import type { ScheduledCount } from '../../requests/calls/scheduling.ts';
 import { CallboardError, invalidOption } from '../errors.ts';
 import type { Message, TopicPartition } from '../message.ts';
-import type { CallOptions, DryRunOptions } from '../network/call.ts';
+import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
-import { validating } from '../operations/operation.ts';
-import { CALL_OPTIONS, callOptions, checkOptions, LENIENT_DRY_RUN_OPTIONS } from '../option-check.ts';
+import { type DestructiveOptions, operate } from '../operation.ts';
+import { CALL_OPTIONS, callOptions, checkOptions, LENIENT_DESTRUCTIVE_OPTIONS } from '../option-check.ts';
 import { positive } from '../options.ts';
 import type { Topics } from '../topics.ts';
 import { buffersOf } from './content.ts';
@@ -72,9 +72,9 @@ export class ScheduledAdmin {
   }
 
   /** @throws CallboardError UNKNOWN_SCHEDULED if the message was already delivered, cancelled or rescheduled. */
-  async cancel(handle: string, options: DryRunOptions = {}): Promise<void> {
-    checkOptions(this.#connection.reporter, 'scheduled.cancel()', options, LENIENT_DRY_RUN_OPTIONS);
-    await this.#connection.call({ call: 'cancelScheduled', ...checkHandle(handle), ...validating(options) }, options);
+  async cancel(handle: string, options: DestructiveOptions = {}): Promise<void> {
+    checkOptions(this.#connection.reporter, 'scheduled.cancel()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    await operate(this.#connection, { call: 'cancelScheduled', ...checkHandle(handle) }, options);
   }
 
   /** Returns the new handle, which replaces the old one. Fails like {@link cancel}. */

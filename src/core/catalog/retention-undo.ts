@@ -31,7 +31,7 @@ export function decideRetentionUndo(catalog: Catalog, id: string, defaults: Topi
     if (latest !== id)
       return failed(
         'INVALID_REQUEST',
-        `the retention of ${topic.name} was shortened again; first run "callboard undo apply ${latest}"`,
+        `topic ${topic.name} was emptied or its retention was shortened again; first run "callboard undo apply ${latest}"`,
       );
   }
   const inForce = effectiveDefaults(defaults.settings, catalog.defaults);

@@ -1,8 +1,10 @@
-/** Adds the undo entry to the records that shorten a retention. */
+/** Adds the undo entry to the records that shorten a retention or empty a topic. */
 
+import { failed, ok, type Result } from '../../model/faults.ts';
 import type { TopicId } from '../../model/ids.ts';
 import { afterChange, RETENTION_SETTINGS, type Starts } from '../../model/operations/shortened-retention.ts';
 import { type RetentionUndo, undoEntry } from '../../model/operations/undo.ts';
+import { nextVersion } from '../../model/topics/mapping-starts.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { applyDefaults, effectiveDefaults } from '../../model/topics/topic-defaults.ts';
 import type { Catalog } from './catalog.ts';
@@ -53,6 +55,17 @@ export function withRetention(
     starts[before.id],
   );
   return [...records.slice(0, -1), ...kept, { type: 'topic', topic }];
+}
+
+/** Hides the records before the new starts. A repeat changes nothing. */
+export function decideEmptying(catalog: Catalog, entry: RetentionUndo, starts: Starts): Result<Records> {
+  const { documents } = catalog.shared;
+  const before = catalog.topicById(entry.topic as TopicId);
+  if (before === undefined) return failed('UNKNOWN_TOPIC', `topic ${entry.subject} does not exist`);
+  if (undoEntry(documents, entry.id) !== undefined) return ok([]);
+  const stored = keepForUndo(catalog, entry);
+  const topic = nextVersion(before, afterChange(documents, before, before, entry.id, starts));
+  return stored.ok ? ok([...stored.value, { type: 'topic', topic }]) : stored;
 }
 
 function formerDefaults(

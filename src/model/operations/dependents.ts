@@ -55,6 +55,8 @@ export interface Backlogs {
   readonly lowest: readonly (readonly [log: PartitionId, offset: number])[];
   readonly popGroups?: readonly string[];
   readonly isEstimate?: boolean;
+  /** A protected AMQP queue that has messages in the spans. */
+  readonly protectedAmqpQueue?: string | undefined;
   /** The partitions that each queue has begun to read, or whose dead letters were listed, in the topics that have gained partitions. */
   readonly parts?: readonly StartedPart[];
 }
@@ -121,7 +123,9 @@ export function sumOfImpacts(impacts: readonly Impact[]): Impact {
     const set = one.consumers !== undefined && { consumers: Math.max(consumers, one.consumers) };
     effects.set(key, { ...one, dropped: dropped + one.dropped, repeated: repeated + one.repeated, ...set });
   }
+  const undo = impacts.find((impact) => impact.undo)?.undo;
   return {
+    ...(undo && { undo }),
     deleted: impacts.reduce((sum, { deleted }) => sum + deleted, 0),
     effects: [...effects.values()],
     notes: [...new Set(impacts.flatMap(({ notes }) => notes))],
@@ -132,7 +136,7 @@ export function sumOfImpacts(impacts: readonly Impact[]): Impact {
 export const OPTIONAL_PREVIEW_MS = 8_000;
 
 /** A real run does not depend on its preview. If the preview fails, the run's report says so. */
-export const impactUnknown = ({ message }: Error): Impact => ({
+export const impactUnknown = ({ message }: { readonly message: string }): Impact => ({
   deleted: 0,
   effects: [],
   notes: [`The messages that are dropped or repeated could not be counted: ${message}.`],

@@ -4,8 +4,9 @@
  */
 import { type Fault, fault } from '../faults.ts';
 import type { Documents } from '../metadata/documents.ts';
-import { definitionOf } from '../queues/named-queue.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../queues/named-queue.ts';
 import type { Topic } from '../topics/topic.ts';
+import type { Consumer } from './impact.ts';
 
 type Named = Pick<Topic, 'name' | 'settings'>;
 
@@ -38,3 +39,15 @@ export function topicProtection(documents: Documents, { name, settings }: Named,
 /** The text of an AMQP error, which may have 255 bytes. */
 export const protectedAmqpQueue = (subject: string, consequence: string): string =>
   `${subject} is protected, so ${consequence}; first declare it with x-protected=false, or set protected to false in its policy`;
+
+export const hasProtectedQueue = (documents: Documents): boolean =>
+  documents.list(QUEUE_DOCUMENTS).some(({ key }) => definitionOf(documents, key).settings.protected);
+
+/** Refuses a deletion of records that a protected queue needs. Its name is empty if the user may not know it. */
+export function protectedReader({ kind, name }: Consumer): Fault {
+  const consequence = 'the records that it has not finished cannot be deleted';
+  if (name !== '' && kind !== 'amqp queue') return protectedQueue(name, consequence);
+  const message =
+    name === '' ? `a queue is protected, so ${consequence}` : protectedAmqpQueue(`AMQP queue ${name}`, consequence);
+  return { ...fault('INVALID_REQUEST', message), isProtected: true };
+}

@@ -43,6 +43,9 @@ export interface TopicUndo extends UndoBase {
   readonly rightsVersion: number;
 }
 
+/** An emptied topic has an entry like that of a shortened retention, with this action. */
+export const EMPTY_ACTION = 'topic empty';
+
 export interface RetentionUndo extends UndoBase {
   readonly kind: 'retention';
   /** Set if one topic was altered. The topics that keep records for the entry list it in `shortened`. */

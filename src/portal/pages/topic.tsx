@@ -168,7 +168,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
           confirm={name}
           {...previewed('POST', `${url}/empty`, { body: {}, after: () => setSent(sent + 1) })}
         >
-          All its messages are deleted for good. The topic, its settings and its consumers stay.
+          All its messages are deleted. The topic, its settings and its consumers stay.
         </Action>
       )}
       <Action

@@ -10,10 +10,10 @@ import {
   TOPIC_MODES,
   type TopicMode,
 } from '../../model/access/access.ts';
-import { DELEGATION_TYPES, type DelegationReport, type Findings } from '../../model/access/delegations.ts';
-import { call, internalCall, type RepliesOf, type RequestsOf } from '../call.ts';
+import { DELEGATION_TYPES, type DelegationReport } from '../../model/access/delegations.ts';
+import { call, destructiveCall, internalCall, type RepliesOf, type RequestsOf } from '../call.ts';
 import { loginOnly, onCluster, onTopic } from '../needs.ts';
-import { many, topicName, validateOnly } from '../shapes/common.ts';
+import { many, topicName } from '../shapes/common.ts';
 import { anyString, flag, integer, list, natural, oneOf, optional, struct, structOf, text } from '../shapes/shape.ts';
 
 const RULES_PER_REQUEST_MAX = 1_000;
@@ -131,24 +131,30 @@ export const accountCalls = {
     changes: readonly { readonly mechanism: ScramMechanism; readonly password: SaltedPassword | null }[];
   }>({ effect: 'change', needs: onCluster('alter'), produces: null }),
   /** Also deletes the user's ACL rules. */
-  deleteUser: call({
+  deleteUser: destructiveCall({
     kind: 73,
     effect: 'destroy',
     needs: onCluster('alter'),
-    request: { name: label, validateOnly },
+    request: { name: label },
     reply: {},
   }),
   acls: call({ kind: 74, effect: 'read', needs: onCluster('describe'), request: {}, reply: { rules: many(rule) } }),
-  alterAcls: call({
+  alterAcls: destructiveCall({
     kind: 75,
-    effect: 'change',
+    effect: (r) => (r.remove.length > 0 ? 'destroy' : 'change'),
     needs: onCluster('alter'),
-    request: { add: rules, remove: rules, validateOnly },
+    request: { add: rules, remove: rules },
     reply: { removed: natural() },
   }),
   bans: call({ kind: 76, effect: 'read', needs: onCluster('describe'), request: {}, reply: { bans: many(ban) } }),
   /** A ban that ends in the past lifts the existing one. */
-  alterBan: call({ kind: 77, effect: 'change', needs: onCluster('alter'), request: { ban, validateOnly }, reply: {} }),
+  alterBan: destructiveCall({
+    kind: 77,
+    effect: (r) => (r.ban.until === 0 ? 'destroy' : 'change'),
+    needs: onCluster('alter'),
+    request: { ban },
+    reply: {},
+  }),
   /** Sets the mode first, if one is given. */
   topicAccess: call({
     kind: 78,
@@ -194,7 +200,7 @@ export const accessCalls = {
    * Lists or changes the recorded users of indirect access. Without `name`, a listing has the objects whose user is missing
    * or refused, and an assignment only the former.
    */
-  delegations: call({
+  delegations: destructiveCall({
     kind: 81,
     effect: (r) => (r.endUser !== undefined ? 'destroy' : r.assign !== undefined ? 'change' : 'read'),
     needs: onCluster('alter'),
@@ -208,6 +214,6 @@ export const accessCalls = {
       /** Removes the repeating messages of this user, and takes its name from its delayed ones, which are then never sent. */
       endUser: optional(label),
     },
-    reply: struct<Findings>({ items: many(delegation), more: flag }),
+    reply: { items: many(delegation), more: flag },
   }),
 };

@@ -13,22 +13,9 @@ import {
   REPORT_ROWS_MAX,
   type VhostRecord,
 } from '../../model/amqp/management.ts';
-import { byAction, call } from '../call.ts';
+import { byAction, destructiveCall } from '../call.ts';
 import { onCluster } from '../needs.ts';
-import { undoId, validateOnly } from '../shapes/common.ts';
-import {
-  anyString,
-  flag,
-  integer,
-  list,
-  natural,
-  nullable,
-  oneOf,
-  optional,
-  type Shape,
-  struct,
-  text,
-} from '../shapes/shape.ts';
+import { anyString, flag, integer, list, natural, nullable, oneOf, type Shape, struct, text } from '../shapes/shape.ts';
 
 const GOT_MESSAGES_MAX = 1_000;
 
@@ -40,7 +27,7 @@ const isForAdministrator = ({ action }: { readonly action: string }): boolean =>
 
 export const amqpCalls = {
   /** Only a `change` that purges or deletes queues and exchanges has a dry run. */
-  amqp: call({
+  amqp: destructiveCall({
     kind: 125,
     effect: byAction({
       vhosts: 'read',
@@ -63,8 +50,6 @@ export const amqpCalls = {
       /** For `write`, the key of the document. */
       name: text(0, 1_000),
       json: anyString,
-      validateOnly,
-      undo: optional(undoId),
     },
     reply: { json: anyString },
   }),

@@ -14,7 +14,7 @@ import type {
   Sync,
   Synced,
 } from '../../model/groups/group.ts';
-import { internalCall } from '../call.ts';
+import { internalCall, internalDestructiveCall } from '../call.ts';
 import { onGroup } from '../needs.ts';
 import type { PartitionOutcomes } from '../shapes/common.ts';
 import type { TopicIdPartition } from '../topic-id-partition.ts';
@@ -48,7 +48,7 @@ export const classicCalls = {
     needsMetadata: true,
   }),
   /** Deletes committed offsets of topics that no member subscribes to. With `mirror`, only those that this mirror has copied. */
-  dropOffsets: internalCall<
+  dropOffsets: internalDestructiveCall<
     { group: string; mirror?: string; places: readonly TopicIdPartition[] },
     { parts: PartitionOutcomes }
   >({ effect: 'destroy', needs: onGroup('delete'), each: ['places', 'read'] }),

@@ -6,9 +6,9 @@ import { type ClusterNode, type PartitionMove, REPLICAS_MAX, type StorageClass }
 import type { OperatorCommand } from '../../model/metadata/cluster-commands.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type MoveThrottle, NO_THROTTLE } from '../../model/metadata/throttles.ts';
-import { call, type RequestsOf } from '../call.ts';
+import { call, destructiveCall, type RequestsOf } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
-import { many, parts, topicId, validateOnly } from '../shapes/common.ts';
+import { many, parts, topicId } from '../shapes/common.ts';
 import {
   amount,
   anyString,
@@ -299,14 +299,14 @@ export const clusterCalls = {
     reply: clusterStatus,
   }),
   /** The reply has the plan of a rebalance. */
-  changeCluster: call({
+  changeCluster: destructiveCall({
     kind: 31,
     effect: ({ change }) => (change.kind === 'recover' || change.kind === 'removeNode' ? 'destroy' : 'change'),
     // The controller decides, and a node that cannot reach one has a better reason to give.
     needsMetadata: false,
     needs: (r) => onCluster(r.change.kind === 'throttle' ? 'alterConfigs' : 'alter')(),
     large: true,
-    request: { change, validateOnly },
+    request: { change },
     reply: { moves },
   }),
   clusterTree: call({

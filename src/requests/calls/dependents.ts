@@ -1,28 +1,18 @@
 /** The calls that tell what depends on a topic, queue or group, and what impact a change of topics would have. */
 import { type Dependent, type Dependents, SUBJECT_KINDS } from '../../model/operations/dependents.ts';
-import { CONSUMER_KINDS, type Effect, type Impact } from '../../model/operations/impact.ts';
-import { call, type RepliesOf, type RequestsOf } from '../call.ts';
+import { call, type RequestsOf } from '../call.ts';
 import { need, onCluster } from '../needs.ts';
 import { topicId, topicName } from '../shapes/common.ts';
-import { anyString, flag, internal, list, natural, oneOf, optional, struct, text } from '../shapes/shape.ts';
+import { consumer, ENTRIES_MAX, impact, notes } from '../shapes/impact.ts';
+import { flag, list, natural, oneOf, optional, struct, text } from '../shapes/shape.ts';
 import { settingChanges } from './settings.ts';
 import { toAlterTopic, topicChange } from './topics.ts';
 
 export const PREVIEWED_TOPICS_MAX = 1_000;
-const ENTRIES_MAX = 10_000;
-
-const consumer = { kind: oneOf(...CONSUMER_KINDS), name: anyString, consumers: optional(natural()) };
-const notes = list(anyString, ENTRIES_MAX);
-export const impact = struct<Impact>({
-  deleted: natural(),
-  effects: list(struct<Effect>({ ...consumer, dropped: natural(), repeated: natural() }), ENTRIES_MAX),
-  notes,
-  undo: internal(),
-});
 
 const PREVIEW = { effect: 'read', large: true, reply: { impact } } as const;
 
-/** Each preview changes nothing, needs the rights of its change, and is refused if the change would be. */
+/** The dry runs of the client of 0.6.0. That of a deletion also serves to count many topics at once. */
 const previewCalls = {
   /** `unchecked` also counts topics that cannot be deleted on their own, such as an app's topic for MQTT. */
   previewDeleteTopics: call({
@@ -41,7 +31,6 @@ const previewCalls = {
 };
 
 export type PreviewRequest = RequestsOf<typeof previewCalls>;
-export type PreviewReply = RepliesOf<typeof previewCalls>;
 
 /** The handlers count the consumers that the user may not describe, and do not name them. */
 export const dependentsCalls = {

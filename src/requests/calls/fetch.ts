@@ -4,7 +4,7 @@ import { FOUND_PER_REQUEST_MAX, QUERY_CHARS_MAX } from '../../filter/query.ts';
 import type { Fault } from '../../model/faults.ts';
 import type { Offset } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, FETCH_BYTES_MAX, RESPONSE_BYTES_MAX } from '../../model/limits.ts';
-import { call, FEW_PARTITIONS, internalCall } from '../call.ts';
+import { call, FEW_PARTITIONS, internalDestructiveCall } from '../call.ts';
 import { loginOnly, onTopicId } from '../needs.ts';
 import {
   anyInteger,
@@ -186,7 +186,7 @@ export const fetchCalls = {
     }),
   }),
   /** Permanently deletes the records before an offset by advancing the log start offset. */
-  deleteRecords: internalCall<
+  deleteRecords: internalDestructiveCall<
     { parts: readonly (TopicIdPartition & { readonly before: Offset })[] },
     { parts: readonly (TopicIdPartition & ({ readonly begin: Offset } | { readonly fault: Fault }))[] }
   >({ effect: 'destroy', needs: loginOnly, each: ['parts', 'delete'], large: (r) => r.parts.length > FEW_PARTITIONS }),

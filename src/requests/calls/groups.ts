@@ -21,6 +21,7 @@ import {
 import type { BacklogQuery, Backlogs } from '../../model/operations/dependents.ts';
 import {
   call,
+  destructiveCall,
   FEW_PARTITIONS,
   internalCall,
   type NoFields,
@@ -45,8 +46,6 @@ import {
   parts,
   places,
   topicName,
-  undoId,
-  validateOnly,
   waitMs,
 } from '../shapes/common.ts';
 import {
@@ -296,29 +295,35 @@ export const groupCalls = {
     },
   }),
   /** Sets the committed offsets of a group that has no members. */
-  resetGroup: call({
+  resetGroup: destructiveCall({
     kind: 16,
     effect: 'destroy',
     needs: onGroup('read'),
     each: ['places', 'read'],
-    audit: (r) => !r.dryRun,
+    isDryRun: (r) => r.dryRun === true,
     request: {
       group: anyGroupName,
       places: parts(structOf({ ...partitionFields, to: byField('offset', structOf({ offset }), offsetAt) })),
-      /** Return the new offsets without committing them. */
-      dryRun: flag,
-      undo: optional(undoId),
+      /** Means the same as `validateOnly`. */
+      dryRun: optional(flag),
       /** Set for a group that was deleted, or that RocketMQ consumers pop without having committed an offset. */
       creates: internal<true>(),
     },
-    reply: { parts: partitionResults({ from: offsetOrNone, to: offset }) },
+    reply: {
+      parts: partitionResults({
+        from: offsetOrNone,
+        to: offset,
+        dropped: optional(natural()),
+        repeated: optional(natural()),
+      }),
+    },
   }),
-  /** Deletes an empty group and its committed offsets. If `undo` is true, which a client cannot send, the broker chooses the id. */
-  deleteGroup: call({
+  /** Deletes an empty group and its committed offsets. */
+  deleteGroup: destructiveCall({
     kind: 17,
     effect: 'destroy',
     needs: onGroup('delete'),
-    request: { group: anyGroupName, validateOnly, undo: optional<string | true>(undoId) },
+    request: { group: anyGroupName },
     reply: { group: anyString },
   }),
   /** Also succeeds for a group that does not exist yet. `own` has the settings that the group overrides. */

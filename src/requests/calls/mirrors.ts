@@ -2,7 +2,7 @@
 import { KIB } from '../../model/limits.ts';
 import { isDryRun, MIRROR_ACTIONS, optionsWithoutSecrets } from '../../model/mirror/spec.ts';
 import type { BatchSummary, StateCut, TopicFacts } from '../../model/mirror/state.ts';
-import { byAction, call, internalCall } from '../call.ts';
+import { byAction, destructiveCall, internalCall } from '../call.ts';
 import { onCluster } from '../needs.ts';
 import { anyString, oneOf, optional, text } from '../shapes/shape.ts';
 
@@ -21,7 +21,7 @@ type SourceQuestion =
 
 export const mirrorCalls = {
   /** An action that outlasts its request is continued with `wait`, and is abandoned if no request waits for it. */
-  mirror: call({
+  mirror: destructiveCall({
     kind: 104,
     effect: byAction({
       list: 'read',
@@ -38,7 +38,7 @@ export const mirrorCalls = {
     }),
     needsMetadata: true,
     needs: (r) => onCluster(r.action === 'list' || r.action === 'status' ? 'describe' : 'alter')(),
-    audit: (r) => !isDryRun(r.action, r.options),
+    isDryRun: (r) => isDryRun(r.action, r.options),
     // The options may hold the source's credentials.
     audited: (r) => ({ ...r, options: optionsWithoutSecrets(r.action, r.options) }),
     // After a failure, the client begins the whole action again if that is safe.

@@ -10,9 +10,9 @@ import {
   type SessionReport,
   type SessionSelection,
 } from '../../model/mqtt/reports.ts';
-import { call, type RepliesOf, type RequestsOf } from '../call.ts';
+import { call, destructiveCall, type RepliesOf, type RequestsOf } from '../call.ts';
 import { loginOnly } from '../needs.ts';
-import { many, validateOnly } from '../shapes/common.ts';
+import { many } from '../shapes/common.ts';
 import { sumOf } from '../shapes/messages.ts';
 import {
   amount,
@@ -91,11 +91,11 @@ export const mqttCalls = {
     reply: { session: nullable(struct<SessionDetails>({ ...session, filters })) },
   }),
   /** Disconnects the client, and discards its subscriptions and undelivered messages. */
-  deleteMqttSession: call({
+  deleteMqttSession: destructiveCall({
     kind: 122,
     effect: 'destroy',
     needs: loginOnly,
-    request: { clientId: name, validateOnly },
+    request: { clientId: name },
     reply: { found: flag },
   }),
   /** `after` is the last name of the previous page. */
@@ -109,11 +109,11 @@ export const mqttCalls = {
     reply: struct<RetainedPage>({ total: natural(), items: many(retained) }),
   }),
   /** Subscribers are not told. Repeat the request while the reply has `more`. A dry run counts all at once. */
-  deleteMqttRetained: call({
+  deleteMqttRetained: destructiveCall({
     kind: 124,
     effect: 'destroy',
     needs: loginOnly,
-    request: { filter: name, validateOnly },
+    request: { filter: name },
     reply: { deleted: natural(), more: flag },
   }),
 };

@@ -9,7 +9,7 @@ import type { QueueDefinition, ShareSettings } from '../../model/queues/named-qu
 import type { MessageLease, QueueRef, QueueSettings } from '../../model/queues/queue.ts';
 import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
 import { batchesIn } from '../../records/batch.ts';
-import { call, internalCall, type RequestsOf, ROUTINE } from '../call.ts';
+import { call, destructiveCall, internalCall, type RequestsOf, ROUTINE } from '../call.ts';
 import { loginOnly, maySeeGroup, need, onGroup, onTarget, onTopics } from '../needs.ts';
 import {
   clientId,
@@ -20,7 +20,6 @@ import {
   parts,
   places,
   topicId,
-  undoId,
   validateOnly,
   waitMs,
 } from '../shapes/common.ts';
@@ -187,11 +186,11 @@ export const namedQueueCalls = {
     },
   }),
   /** Deletes the definition and the state of all parts. */
-  dropQueue: call({
+  dropQueue: destructiveCall({
     kind: 42,
     effect: 'destroy',
     needs: (r) => [need('delete', 'group', r.name)],
-    request: { name: queueName, validateOnly, undo: optional(undoId) },
+    request: { name: queueName },
     reply: {},
   }),
   /** Leases messages from whichever of the partitions has some. An owner runs one such request at a time. */

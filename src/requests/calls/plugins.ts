@@ -8,9 +8,8 @@ import {
   withPluginState,
 } from '../../model/components/plugins.ts';
 import { KIB } from '../../model/limits.ts';
-import { byAction, call } from '../call.ts';
+import { byAction, destructiveCall } from '../call.ts';
 import { need, onCluster } from '../needs.ts';
-import { validateOnly } from '../shapes/common.ts';
 import { converted } from '../shapes/direction.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct, text } from '../shapes/shape.ts';
 
@@ -40,7 +39,7 @@ export const ACTOR_ACTIONS = ['requestIds', 'set', 'delete', 'migrate'] as const
 
 export const pluginCalls = {
   /** Only `remove` has a dry run, whose reply has the plugin's present status. */
-  plugins: call({
+  plugins: destructiveCall({
     kind: 80,
     effect: byAction({
       list: 'read',
@@ -58,7 +57,6 @@ export const pluginCalls = {
       /** For `add`: a module in `plugin.folder`, and its options as JSON. */
       file: optional(text(1, 4_096)),
       options: optional(text(2, OPTIONS_CHARS_MAX)),
-      validateOnly,
     },
     // A node of 0.6.0 sends `stalled` and `waiting` as `running`.
     reply: { plugins: list(converted(status, withPluginState), ITEMS_MAX) },
@@ -67,7 +65,7 @@ export const pluginCalls = {
    * A client sends this before a message that not every release understands: its first one with a request id, and each change
    * of an actor. The node refuses it if that message would be ignored or would expire, and audits a change.
    */
-  checkActors: call({
+  checkActors: destructiveCall({
     kind: 24,
     effect: byAction({ requestIds: 'read', set: 'change', migrate: 'change', delete: 'destroy' }),
     needs: ({ name, action }) => {
@@ -81,7 +79,6 @@ export const pluginCalls = {
       action: oneOf(...ACTOR_ACTIONS),
       /** Absent for `requestIds`, and for a migration of all actors. */
       key: optional(text(1, KIB)),
-      validateOnly,
     },
     reply: {},
   }),

@@ -5,9 +5,9 @@ import type { Offset } from '../../model/ids.ts';
 import type { MessageContent } from '../../model/message.ts';
 import { JOB_ID_CHARS_MAX, JOBS_PER_REQUEST_MAX } from '../../model/queues/job.ts';
 import { type HeldMessage, MESSAGE_STATES, type MessageState } from '../../model/queues/queue.ts';
-import { byAction, call, type RequestsOf, ROUTINE } from '../call.ts';
+import { byAction, call, destructiveCall, type RequestsOf, ROUTINE } from '../call.ts';
 import { onQueue, onTopicId } from '../needs.ts';
-import { anyInteger, offset, offsetOrNone, partitionFields, topicId, undoId, waitMs } from '../shapes/common.ts';
+import { anyInteger, offset, offsetOrNone, partitionFields, topicId, waitMs } from '../shapes/common.ts';
 import type { Direction } from '../shapes/direction.ts';
 import { copied, messageBytes, packContents, unpackContents, withMessages } from '../shapes/messages.ts';
 import { originFields, queue } from '../shapes/queue.ts';
@@ -114,7 +114,7 @@ export const queueMessageCalls = {
    * Cancels a message, or makes it ready now. `remove` spares a running one, and leaves no record of a job. The message is
    * named by its position, or in a job queue by its id.
    */
-  changeMessage: call({
+  changeMessage: destructiveCall({
     kind: 56,
     effect: byAction({ cancel: 'destroy', retry: 'change', remove: 'destroy' }),
     // The coordinator also demands `delete` on the topic of a job that is in a scheduler.
@@ -126,7 +126,6 @@ export const queueMessageCalls = {
       action: oneOf('cancel', 'retry', 'remove'),
       position: optional(natural()),
       id: optional(jobId),
-      undo: optional(undoId),
     },
     reply: {
       changed: flag,

@@ -13,7 +13,15 @@ import type {
   QueueWorker,
   Settlement,
 } from '../../model/queues/queue.ts';
-import { call, internalCall, type RepliesOf, type RequestsOf, ROUTINE } from '../call.ts';
+import {
+  call,
+  destructiveCall,
+  internalCall,
+  internalDestructiveCall,
+  type RepliesOf,
+  type RequestsOf,
+  ROUTINE,
+} from '../call.ts';
 import { maySeeGroup, need, onCluster, onQueue, onTarget, onTopics } from '../needs.ts';
 import {
   clientId,
@@ -26,8 +34,6 @@ import {
   partitionIndex,
   topicId,
   topicName,
-  undoId,
-  validateOnly,
 } from '../shapes/common.ts';
 import { type Direction, splitRaw } from '../shapes/direction.ts';
 import {
@@ -78,7 +84,6 @@ export interface QueueDeclaration {
 export type KeptQuery = 'all' | number;
 
 const count = natural();
-const undo = optional(undoId);
 const position: Shape<number | OffsetAt> = {
   read: (value, context) =>
     typeof value === 'number' ? natural().read(value, context) : offsetAt.read(value, context),
@@ -288,22 +293,22 @@ const singleQueueCalls = {
     needs: onQueue('describe'),
     coordinatorNeeds: null,
   }),
-  deleteQueue: internalCall<{ queue: QueueRef; undo?: string }, { count: number }>({
+  deleteQueue: internalDestructiveCall<{ queue: QueueRef }, { count: number }>({
     effect: 'destroy',
     needs: onQueue('delete'),
     coordinatorNeeds: null,
   }),
   /** Drops all messages that are not leased. */
-  purgeQueue: call({
+  purgeQueue: destructiveCall({
     kind: 48,
     effect: 'destroy',
     needs: onQueue('delete'),
     coordinatorNeeds: 'delete',
-    request: { queue, validateOnly, undo },
+    request: { queue },
     reply: { count },
   }),
   /** Restarts a partition queue at another offset and voids its leases. */
-  resetQueue: call({
+  resetQueue: destructiveCall({
     kind: 49,
     effect: 'destroy',
     needs: onQueue('read'),
@@ -311,8 +316,6 @@ const singleQueueCalls = {
     request: {
       queue,
       to: position,
-      validateOnly,
-      undo,
       /** Set by a mirror: the ascending offsets before `to` that stay. */
       unfinished: internal<readonly number[]>(),
       /**
@@ -321,7 +324,8 @@ const singleQueueCalls = {
        */
       advances: internal<number>(),
     },
-    reply: { report },
+    /** `from` was the first unfinished offset. Both offsets are absent if the impact could not be counted. */
+    reply: { report, from: optional(natural()), to: optional(natural()) },
   }),
   unparkQueue: call({
     kind: 50,
@@ -340,13 +344,13 @@ const singleQueueCalls = {
     reply: peeked,
   }),
   /** Finishes messages whatever their state, like an ack. `moveTo` is as in `settle`. */
-  removeMessages: call({
+  removeMessages: destructiveCall({
     kind: 52,
     effect: 'destroy',
     needs: (r) => [...onQueue('read')(r), ...onTarget(r.moveTo)],
     coordinatorNeeds: 'read',
     audit: (r) => r.positions.length > 0,
-    request: { queue, positions: batchOf(natural()), moveTo: optional(topicName), validateOnly, undo },
+    request: { queue, positions: batchOf(natural()), moveTo: optional(topicName) },
     reply: { count },
   }),
   /** A bound native indexed queue receives every later record of the topic, or those from the timestamp `since` on. */

@@ -18,17 +18,9 @@ import {
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
 } from '../../model/queues/schedule.ts';
-import { call, type RepliesOf, type RequestsOf, ROUTINE } from '../call.ts';
+import { call, destructiveCall, type RepliesOf, type RequestsOf, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, need, onTopicId } from '../needs.ts';
-import {
-  groupName,
-  many,
-  offsetOrNone,
-  partitionFields,
-  partitionIndex,
-  topicId,
-  validateOnly,
-} from '../shapes/common.ts';
+import { groupName, many, offsetOrNone, partitionFields, partitionIndex, topicId } from '../shapes/common.ts';
 import { withBytes } from '../shapes/direction.ts';
 import { batchBytes, sumOf, withMessages } from '../shapes/messages.ts';
 import {
@@ -109,11 +101,11 @@ const delayCalls = {
       offsets: optional(list(offsetOrNone, DEDUPLICATED_PER_REQUEST_MAX)),
     },
   }),
-  cancelScheduled: call({
+  cancelScheduled: destructiveCall({
     kind: 61,
     effect: 'destroy',
     ...CHANGES_SCHEDULE,
-    request: { ...handleFields, validateOnly },
+    request: { ...handleFields },
     reply: {},
   }),
   /** With `relative`, `to` is a delay from now on the scheduler's clock. The reply's handle replaces the old one. */
@@ -227,11 +219,11 @@ const repeatCalls = {
     request: withBatch({ topic: topicId, ...repeatFields, delegation }),
     reply: { nextAt: natural() },
   }),
-  removeRepeat: call({
+  removeRepeat: destructiveCall({
     kind: 66,
     effect: 'destroy',
     ...CHANGES_SCHEDULE,
-    request: { topic: topicId, name: repeatName, validateOnly },
+    request: { topic: topicId, name: repeatName },
     reply: {},
   }),
   /** Returns one page, in name order. An empty page is the last. */

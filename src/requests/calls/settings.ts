@@ -5,10 +5,9 @@ import type { Quota, QuotaChange } from '../../model/budgets/quota.ts';
 import { LIVENESS, livenessOf, type SettingChange, type SettingValue } from '../../model/metadata/live-settings.ts';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../model/topics/topic-defaults.ts';
-import { call, internalCall, type NoFields } from '../call.ts';
+import { call, destructiveCall, internalCall, internalDestructiveCall, type NoFields } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
-import { undoId } from '../shapes/common.ts';
-import { anyString, flag, list, nullable, oneOf, optional, struct, text } from '../shapes/shape.ts';
+import { anyString, list, nullable, oneOf, struct, text } from '../shapes/shape.ts';
 
 const SETTING_CHANGES_MAX = 256;
 
@@ -32,8 +31,8 @@ export const settingsCalls = {
     request: {},
     reply: { settings: list(value, 10_000) },
   }),
-  /** Changes live settings on all nodes. That can shorten the retention of topics, which `undo` then keeps. */
-  alterSettings: call({
+  /** Changes live settings on all nodes. That can shorten the retention of topics. */
+  alterSettings: destructiveCall({
     kind: 119,
     effect: 'destroy',
     needs: onCluster('alterConfigs'),
@@ -42,7 +41,7 @@ export const settingsCalls = {
       ...r,
       changes: r.changes.map(({ key, value }) => ({ key, value: livenessOf(key) === 'restart' ? HIDDEN : value })),
     }),
-    request: { changes: settingChanges, validateOnly: flag, undo: optional(undoId) },
+    request: { changes: settingChanges },
     reply: {},
   }),
   /** Every description of a topic's configuration includes the defaults. Kafka describes the throttles with them. */
@@ -50,7 +49,7 @@ export const settingsCalls = {
     effect: 'read',
     needs: loginOnly,
   }),
-  alterDefaults: internalCall<{ change: DefaultsChange; validateOnly: boolean }>({
+  alterDefaults: internalDestructiveCall<{ change: DefaultsChange }>({
     effect: 'destroy',
     needs: onCluster('alterConfigs'),
   }),

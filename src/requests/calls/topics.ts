@@ -5,9 +5,9 @@ import type { NodeId, Offset, PartitionId, PartitionIndex, TopicId } from '../..
 import { NAMES_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type ConfigTextChange, TOPIC_SETTING_NAMES, type Topic } from '../../model/topics/topic.ts';
-import { call, ROUTINE } from '../call.ts';
+import { call, destructiveCall, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, onTopic } from '../needs.ts';
-import { many, pair, partitionCount, topic, topicId, topicName, undoId } from '../shapes/common.ts';
+import { many, pair, partitionCount, topic, topicId, topicName } from '../shapes/common.ts';
 import {
   anyString,
   byField,
@@ -81,7 +81,6 @@ const ofOtherProtocols = {
   /** The replicas of each new partition. By default the controller chooses them. */
   assignments: internal<readonly (readonly NodeId[])[]>(),
   configText: internal<ConfigTextChange>(),
-  validateOnly: internal<boolean>(),
 };
 
 export function toAlterTopic(r: ValueOf<typeof topicChange & typeof ofOtherProtocols>): Need[] {
@@ -130,24 +129,38 @@ export const topicCalls = {
     kind: 6,
     effect: 'change',
     needs: onTopic('create'),
-    request: { name: topicName, partitions: optional(partitionCount), settings: topicSettings, ...ofOtherProtocols },
+    request: {
+      name: topicName,
+      partitions: optional(partitionCount),
+      settings: topicSettings,
+      validateOnly: internal<boolean>(),
+      ...ofOtherProtocols,
+    },
     reply: { topic },
   }),
-  /** The change can shorten the retention, and `undo` is for that case. */
-  alterTopic: call({
+  /** The change can shorten the retention. */
+  alterTopic: destructiveCall({
     kind: 7,
     effect: 'destroy',
     needs: toAlterTopic,
-    request: { ...topicChange, undo: optional(undoId), ...ofOtherProtocols },
+    request: { ...topicChange, ...ofOtherProtocols },
     reply: { topic },
   }),
   /** The reply has the topic's last state. */
-  deleteTopic: call({
+  deleteTopic: destructiveCall({
     kind: 8,
     effect: 'destroy',
     needs: onTopic('delete'),
-    request: { name: topicName, undo: optional(undoId) },
+    request: { name: topicName },
     reply: { topic },
+  }),
+  /** Deletes all records. The topic stays, with its settings, its consumers and its end offsets. */
+  emptyTopic: destructiveCall({
+    kind: 25,
+    effect: 'destroy',
+    needs: onTopic('delete'),
+    request: { name: topicName },
+    reply: {},
   }),
   describeTopic: call({
     kind: 9,

@@ -1,9 +1,8 @@
 /** The call that lists, applies and forgets the entries of what can be undone. */
-import { byAction, call } from '../call.ts';
+import { byAction, destructiveCall } from '../call.ts';
 import { loginOnly } from '../needs.ts';
-import { undoId, validateOnly } from '../shapes/common.ts';
+import { undoId } from '../shapes/impact.ts';
 import { anyString, flag, list, natural, oneOf, optional, struct } from '../shapes/shape.ts';
-import { impact } from './dependents.ts';
 
 /** A deletion, purge, reset or shortened retention that can be taken back. */
 export interface Undoable {
@@ -40,7 +39,7 @@ const undoable = struct<Undoable>({
 });
 
 export const undoCalls = {
-  undo: call({
+  undo: destructiveCall({
     kind: 23,
     effect: byAction({ offer: 'read', list: 'read', apply: 'change', forget: 'destroy' }),
     needsMetadata: true,
@@ -48,11 +47,10 @@ export const undoCalls = {
     needs: loginOnly,
     large: (r) => r.action === 'list' && r.id === undefined,
     request: {
-      /** `offer` returns only a fresh id for an action that is to be kept, or none if the cluster keeps nothing. */
+      /** With `offer`, the client of 0.6.0 gets an id for its next command, or none if the cluster keeps nothing. */
       action: oneOf('offer', 'list', 'apply', 'forget'),
       /** Needed by `apply` and `forget`. With `list`, it selects one entry. */
       id: optional(undoId),
-      validateOnly,
     },
     reply: {
       /** The present value of `undo.keepMs`. */
@@ -60,7 +58,6 @@ export const undoCalls = {
       /** Newest first. For `apply` and `forget`, the one entry as it was. */
       entries: list(undoable, 10_000),
       offered: optional(anyString),
-      impact: optional(impact),
     },
   }),
 };

@@ -43,8 +43,6 @@ export const waitMs = integer(0, WAIT_MS_MAX);
 
 /** A dry run checks the rights and the subject as the real request does, but changes nothing and writes no audit entry. */
 export const validateOnly = optional(flag);
-/** The id of the entry that keeps what an operator's request removes. Several requests of one command share it. */
-export const undoId = text(1, 64);
 
 /** The fields that identify a partition, for spreading into other shapes. */
 export const partitionFields = { topic: topicId, partition: partitionIndex };

@@ -60,7 +60,7 @@ test('a deleted group returns once it has no members, and can also be reset', as
   await commit('audit', 3);
   const undo = await mistake(t, 'group delete audit');
   await succeeds(t, 'group reset audit --topic orders --to 1');
-  t.regex((await run('group reset misspelt --topic orders --to 1')).text, /does not exist/);
+  t.regex((await run('group reset unheard-of --topic orders --to 1')).text, /does not exist/);
   const consumer = new kafkajs.Kafka({ brokers, sasl: { mechanism: 'plain', ...login }, logLevel: 0 }).consumer({
     groupId: 'audit',
     maxWaitTimeInMs: 50,
@@ -121,13 +121,14 @@ test('a reset by an admin client that does not announce itself is taken back', a
   }
 });
 
-test("an application's commits and deletions leave no entries, and a program that advances a group leaves one", async (t) => {
+test("an application's commits leave no entries, and a program that advances a group leaves one", async (t) => {
   const [application, syncer] = [kafkaAdmin('application'), kafkaAdmin('adminclient-1')];
   t.teardown(() => Promise.all([application.close(), syncer.close()]));
   for (const offset of [1n, 5n, 2n]) await moveTo(application, 'assigned', offset);
+  t.deepEqual(await entriesOf('assigned'), []);
   await admin.resetGroup('assigned', 'orders', 'begin');
   await admin.deleteGroup('assigned');
-  t.deepEqual(await entriesOf('assigned'), []);
+  t.like(await entriesOf('assigned'), [{ action: 'group delete' }, { action: 'group reset' }]);
   for (const offset of [1n, 2n, 3n, 4n]) await moveTo(syncer, 'synced', offset);
   t.is((await entriesOf('synced')).length, 1);
 });

@@ -145,12 +145,13 @@ test('the ids of purged jobs are free, and in use again after the undo', async (
   t.like(await admin.queues.messages.counts('mails'), { waiting: 3, delayed: 1 });
 });
 
-test("an application's purge is final, as is one in a topic with eraseWithinMs", async (t) => {
+test("an application's clean is final, as is a purge in a topic with eraseWithinMs", async (t) => {
   await succeeds(t, 'topic create private --set eraseWithinMs=1h');
-  for (const name of ['own', 'private']) await succeeds(t, `queue create ${name} --topic ${name}`);
-  for (const name of ['own', 'private']) await succeeds(t, `pub ${name} a`);
-  await admin.queues.purge('own');
-  await admin.queues.delete('own');
+  await succeeds(t, 'queue create private --topic private');
+  await succeeds(t, 'pub private a');
+  const jobs = client.jobs('own');
+  await jobs.add('x', 1);
+  t.is(await jobs.clean('waiting'), 1);
   t.regex(await succeeds(t, 'queue purge private'), /No undo is offered/);
   t.deepEqual([await entriesOf('own'), await entriesOf('private')], [[], []]);
 });

@@ -9,7 +9,7 @@ import { deleteShareGroup, groupError } from '../share/membership.ts';
 export const serveDeleteGroups = service(deleteGroups, function* (request) {
   const names = [...new Set(request.groupsNames)];
   const results = [];
-  for (const [groupId, reply] of yield* askEach(names, (group) => ({ call: 'deleteGroup', group, undo: true }))) {
+  for (const [groupId, reply] of yield* askEach(names, (group) => ({ call: 'deleteGroup', group }))) {
     const deleted =
       !reply.ok && reply.fault.code === 'UNKNOWN_GROUP' ? ((yield* deleteShareGroup(groupId)) ?? reply) : reply;
     results.push({ groupId, ...(deleted.ok ? { errorCode: errors.NONE } : groupError(deleted.fault)) });

@@ -137,7 +137,5 @@ export function* undoField(): HandlerSteps<{ readonly undo?: string }> {
 export function* deleteShareGroup(group: string): HandlerSteps<Result<unknown> | null> {
   const error = yield* checkEmpty(group);
   if (error?.code === 'UNKNOWN_GROUP') return null;
-  return error === null
-    ? yield* ask<'dropQueue'>({ call: 'dropQueue', name: group, ...(yield* undoField()) })
-    : { ok: false, fault: error };
+  return error === null ? yield* ask<'dropQueue'>({ call: 'dropQueue', name: group }) : { ok: false, fault: error };
 }

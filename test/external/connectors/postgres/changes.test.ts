@@ -1,5 +1,5 @@
 /** The PostgreSQL connector when its database is restored or migrated, and when its topic is replayed. */
-import { replayConnector } from '../../../../src/client/operations/connectors.ts';
+import { replayConnector } from '../../../../src/client/connector-replay.ts';
 import { startConnectors } from '../../../support/connectors/harness.ts';
 import { folderFor } from '../../../support/connectors/peers.ts';
 import { server, start, trigger, withServer } from '../../../support/connectors/postgres/fixture.ts';

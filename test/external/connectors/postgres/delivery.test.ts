@@ -1,7 +1,6 @@
 /** The PostgreSQL connector against a real server. */
 
 import avro from 'avsc';
-import { deleteGroup } from '../../../../src/client/operations/groups.ts';
 import { server, start, withServer } from '../../../support/connectors/postgres/fixture.ts';
 import { apiClient } from '../../../support/http.ts';
 import { PG_PASSWORD } from '../../../support/postgres.ts';
@@ -131,7 +130,7 @@ withServer('the stored offset decides what is written, and a predecessor that ho
 
   // As after a crash between the database's commit and the broker's.
   await admin.pauseConnector('exact');
-  const impact = await deleteGroup(client, 'plugin.connector-exact', {});
+  const impact = await client.admin().deleteGroup('plugin.connector-exact');
   t.regex(impact.notes.join(), /callboard connector replay exact/);
   const [[topicId] = []] = await server.query("SELECT topic_id FROM callboard_offsets WHERE connector = 'exact'");
   const zombie = await server.connect();

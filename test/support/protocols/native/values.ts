@@ -135,6 +135,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
     ['partitions'],
   ),
   deleteTopic: call('deleteTopic', { name: topicOrGroup }),
+  emptyTopic: call('emptyTopic', { name: topicOrGroup }),
   describeTopic: call('describeTopic', { name: topicOrGroup }),
   dependents: call('dependents', { of: fc.constantFrom(...SUBJECT_KINDS), name: topicOrGroup }),
   previewDeleteTopics: call('previewDeleteTopics', { names: fc.array(topicOrGroup, { maxLength: 3 }) }),
@@ -211,6 +212,7 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   createTopic: call('createTopic', { topic }),
   alterTopic: call('alterTopic', { topic }),
   deleteTopic: call('deleteTopic', { topic }),
+  emptyTopic: call('emptyTopic', {}),
   dependents: call('dependents', {
     dependents: fc.array(record({ ...consumer, unconsumed: safe })),
     notes: fc.array(words),

@@ -1,11 +1,11 @@
-/** The operations on a connector: writing its topics to the target again. */
-import type { ConnectorStatus } from '../../model/components/connectors.ts';
-import type { Offset, PartitionIndex } from '../../model/ids.ts';
-import type { Impact } from '../../model/operations/impact.ts';
-import type { Client } from '../client.ts';
-import { CallboardError, onCode } from '../errors.ts';
-import { type Run, sum } from './operation.ts';
-import { withUndo } from './undo.ts';
+/** Makes a connector write its topics to the target again. */
+import type { ConnectorStatus } from '../model/components/connectors.ts';
+import type { Offset, PartitionIndex } from '../model/ids.ts';
+import type { Impact } from '../model/operations/impact.ts';
+import type { Client } from './client.ts';
+import { CallboardError, onCode } from './errors.ts';
+import type { DryRunOptions } from './network/call.ts';
+import { limitsOf } from './operation.ts';
 
 export interface Replay {
   /** `begin`, or a time in ms since the Unix epoch. */
@@ -35,10 +35,10 @@ async function rewindsOf(
   client: Client,
   status: ConnectorStatus,
   { from, topic }: Replay,
-  run: Run,
+  run: DryRunOptions,
 ): Promise<Rewind[]> {
   const admin = client.admin();
-  const group = await admin.describeGroup(status.group, run.limits).catch(onCode('UNKNOWN_GROUP', null));
+  const group = await admin.describeGroup(status.group, limitsOf(run)).catch(onCode('UNKNOWN_GROUP', null));
   const read = (group?.partitions ?? []).filter(
     (part) => part.committed >= 0 && !part.topic.startsWith(`${status.group}.`),
   );
@@ -51,7 +51,7 @@ async function rewindsOf(
   const rewinds: Rewind[] = [];
   for (const name of topic === undefined ? topics : [topic]) {
     const committed = new Map(read.flatMap((part) => (part.topic === name ? [[part.partition, part.committed]] : [])));
-    for (const { partition, offset } of await admin.offsets(name, from, run.limits)) {
+    for (const { partition, offset } of await admin.offsets(name, from, limitsOf(run))) {
       const repeated = (committed.get(partition) ?? 0) - offset;
       if (offset >= 0 && repeated > 0) rewinds.push({ topic: name, partition, offset, repeated });
     }
@@ -60,7 +60,7 @@ async function rewindsOf(
 }
 
 function impactOf({ name, to, state }: ConnectorStatus, rewinds: readonly Rewind[]): Impact {
-  const repeated = sum(rewinds.map((one) => one.repeated));
+  const repeated = rewinds.reduce((sum, one) => sum + one.repeated, 0);
   const notes = [
     ...(repeated > 0 && Object.hasOwn(NOTES_BY_TARGET, to) ? [NOTES_BY_TARGET[to] as string] : []),
     ...(state === 'paused' ? [`The connector stays paused until "callboard connector resume ${name}".`] : []),
@@ -69,8 +69,13 @@ function impactOf({ name, to, state }: ConnectorStatus, rewinds: readonly Rewind
 }
 
 /** Pauses the connector unless it is paused, moves its group back, and resumes it. */
-export async function replayConnector(client: Client, name: string, replay: Replay, run: Run): Promise<Impact> {
-  const [admin, { limits }] = [client.admin(), run];
+export async function replayConnector(
+  client: Client,
+  name: string,
+  replay: Replay,
+  run: DryRunOptions,
+): Promise<Impact> {
+  const [admin, limits] = [client.admin(), limitsOf(run)];
   const [status] = (await client.call({ call: 'connectors', action: 'replay', name }, limits)).connectors;
   if (status === undefined) throw new CallboardError('UNKNOWN_CONNECTOR', 'the name of the connector is empty');
   if (!status.from.startsWith('topic'))
@@ -78,25 +83,23 @@ export async function replayConnector(client: Client, name: string, replay: Repl
   const planned = await rewindsOf(client, status, replay, run);
   if (run.dryRun || planned.length === 0) return impactOf(status, planned);
 
-  return withUndo(client, run, async (undo) => {
-    try {
-      await admin.pauseConnector(name, limits);
-      const rewinds = await rewindsOf(client, status, replay, run);
-      const ids = new Map((await admin.listTopics(limits)).map((topic) => [topic.name, topic.id]));
-      const places = rewinds.flatMap(({ topic, partition, offset }) => {
-        const id = ids.get(topic);
-        // Retention may move the beginning meanwhile.
-        const to = replay.from === 'begin' ? replay.from : { offset: offset as Offset };
-        return id === undefined ? [] : { topic: id, partition: partition as PartitionIndex, to };
-      });
-      const request = { call: 'resetGroup', group: status.group, places, dryRun: false, ...undo } as const;
-      for (const part of (await client.call(request, limits)).parts)
-        if ('fault' in part) throw CallboardError.from(part.fault);
-      const impact = impactOf(status, rewinds);
-      return undo.undo ? { ...impact, notes: [...impact.notes, UNDO_NOTE] } : impact;
-    } finally {
-      // A command that was cancelled or has timed out must not leave the connector paused.
-      if (status.state !== 'paused') await admin.resumeConnector(name);
-    }
-  });
+  try {
+    await admin.pauseConnector(name, limits);
+    const rewinds = await rewindsOf(client, status, replay, run);
+    const ids = new Map((await admin.listTopics(limits)).map((topic) => [topic.name, topic.id]));
+    const places = rewinds.flatMap(({ topic, partition, offset }) => {
+      const id = ids.get(topic);
+      // Retention may move the beginning meanwhile.
+      const to = replay.from === 'begin' ? replay.from : { offset: offset as Offset };
+      return id === undefined ? [] : { topic: id, partition: partition as PartitionIndex, to };
+    });
+    const request = { call: 'resetGroup', group: status.group, places, dryRun: false } as const;
+    const reply = await client.call(request, limits);
+    for (const part of reply.parts) if ('fault' in part) throw CallboardError.from(part.fault);
+    const [impact, undo] = [impactOf(status, rewinds), reply.impact?.undo];
+    return undo ? { ...impact, undo, notes: [...impact.notes, UNDO_NOTE] } : impact;
+  } finally {
+    // A command that was cancelled or has timed out must not leave the connector paused.
+    if (status.state !== 'paused') await admin.resumeConnector(name);
+  }
 }

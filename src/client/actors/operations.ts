@@ -2,13 +2,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ActorChanged } from '../../model/components/actor-requests.ts';
 import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
-import type { Impact } from '../../model/operations/impact.ts';
+import { type Impact, noting } from '../../model/operations/impact.ts';
 import { messagesText } from '../../model/operations/impact-text.ts';
-import { type ActorUpdate, changeOf, checkKey } from '../actors/actors.ts';
-import type { ActorMigration } from '../actors/migration.ts';
 import type { Client } from '../client.ts';
 import { CallboardError } from '../errors.ts';
-import { noting, type Run, tryRead } from './operation.ts';
+import type { DryRunOptions } from '../network/call.ts';
+import { limitsOf, tryRead } from '../operation.ts';
+import { type ActorUpdate, changeOf, checkKey } from './actors.ts';
+import type { ActorMigration } from './migration.ts';
 
 export interface ActorAddress {
   readonly plugin: string;
@@ -28,12 +29,13 @@ async function change(
   client: Client,
   { plugin, key }: ActorAddress,
   action: 'set' | 'delete' | 'migrate',
-  run: Run,
+  run: DryRunOptions,
   apply: () => Promise<ActorChanged>,
 ): Promise<ActorChanged & { previous?: ActorSnapshot; notes: string[] }> {
   const actors = client.actors(plugin);
   checkKey(key);
-  if (run.dryRun) await client.call({ call: 'checkActors', name: plugin, action, key, validateOnly: true }, run.limits);
+  if (run.dryRun)
+    await client.call({ call: 'checkActors', name: plugin, action, key, validateOnly: true }, limitsOf(run));
   const read = await tryRead(run, (limits) => actors.state(key, limits));
   const previous = read instanceof CallboardError ? undefined : read;
   const notes = read instanceof CallboardError ? [`The actor's state could not be read: ${read.message}.`] : [];
@@ -49,11 +51,11 @@ export async function setActor(
   client: Client,
   actor: ActorAddress,
   update: ActorUpdate,
-  run: Run,
+  run: DryRunOptions,
 ): Promise<ActorOutcome> {
   changeOf(update);
   const { notes, ...outcome } = await change(client, actor, 'set', run, () =>
-    client.actors(actor.plugin).set(actor.key, update, run.limits),
+    client.actors(actor.plugin).set(actor.key, update, limitsOf(run)),
   );
   const { previous, waiting } = outcome;
   if (run.dryRun && previous && update.ifState !== undefined && !isDeepStrictEqual(previous.state, update.ifState))
@@ -62,18 +64,18 @@ export async function setActor(
   return { ...outcome, impact: noting(...notes) };
 }
 
-export async function deleteActor(client: Client, actor: ActorAddress, run: Run): Promise<ActorOutcome> {
+export async function deleteActor(client: Client, actor: ActorAddress, run: DryRunOptions): Promise<ActorOutcome> {
   const { notes, ...outcome } = await change(client, actor, 'delete', run, () =>
-    client.actors(actor.plugin).delete(actor.key, run.limits),
+    client.actors(actor.plugin).delete(actor.key, limitsOf(run)),
   );
   if (outcome.waiting > 0)
     notes.push(`A new actor with the initial state then handles ${messagesText(outcome.waiting)} that had to wait.`);
   return { ...outcome, impact: noting(...notes) };
 }
 
-export async function migrateActor(client: Client, actor: ActorAddress, run: Run): Promise<ActorOutcome> {
+export async function migrateActor(client: Client, actor: ActorAddress, run: DryRunOptions): Promise<ActorOutcome> {
   const { notes, ...outcome } = await change(client, actor, 'migrate', run, () =>
-    client.actors(actor.plugin).migrate(actor.key, run.limits),
+    client.actors(actor.plugin).migrate(actor.key, limitsOf(run)),
   );
   return { ...outcome, impact: noting(...notes, NO_WAY_BACK) };
 }
@@ -81,11 +83,11 @@ export async function migrateActor(client: Client, actor: ActorAddress, run: Run
 export async function migrateAllActors(
   client: Client,
   plugin: string,
-  { dryRun, limits, stopAfterMs }: Run & { readonly stopAfterMs?: number },
+  { stopAfterMs, ...run }: DryRunOptions & { readonly stopAfterMs?: number },
 ): Promise<ActorMigration & { readonly impact: Impact }> {
   const actors = client.actors(plugin);
-  const impact = noting(NO_WAY_BACK);
-  if (!dryRun) return { ...(await actors.migrateAll({ ...limits, stopAfterMs })), impact };
+  const [impact, limits] = [noting(NO_WAY_BACK), limitsOf(run)];
+  if (!run.dryRun) return { ...(await actors.migrateAll({ ...limits, stopAfterMs })), impact };
   await client.call({ call: 'checkActors', name: plugin, action: 'migrate', validateOnly: true }, limits);
   // A migration needs the right to read the state too.
   await actors.list({ ...limits, limit: 1, stopAfterMs: 1 });

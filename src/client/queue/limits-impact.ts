@@ -1,16 +1,27 @@
-/** Changes a queue's settings, and counts the messages that its stricter limits remove at once. */
+/** Counts the messages that stricter limits of a queue remove at once. */
 
 import { printable } from '../../base/printable.ts';
+import { impactUnknown } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { keepLimitsOf } from '../../model/queues/kept-jobs.ts';
 import type { QueueSettings } from '../../model/queues/queue.ts';
-import type { Client } from '../client.ts';
-import type { CallOptions } from '../network/call.ts';
-import { type MatchCount, NO_MATCHES } from '../queue/match-count.ts';
-import type { QueueDescription } from '../queue/queue-admin.ts';
-import { type QueueSettingsChange, queueSettingsOf } from '../settings.ts';
-import { type Run, tryImpact } from './operation.ts';
-import { boundNotes } from './queue-messages.ts';
+import { CallboardError } from '../errors.ts';
+import type { CallOptions, DryRunOptions } from '../network/call.ts';
+import { tryRead } from '../operation.ts';
+import { boundNotes, type MatchCount, NO_MATCHES } from './match-count.ts';
+import type { QueueMessages } from './queue-messages.ts';
+
+interface Described {
+  readonly name: string;
+  readonly ready: number;
+  readonly partitions: readonly unknown[];
+  readonly settings: QueueSettings;
+}
+
+interface Queues {
+  readonly messages: QueueMessages;
+  describe(name: string, limits: CallOptions): Promise<Described>;
+}
 
 const LIMITS = [
   'messageTtlMs',
@@ -33,31 +44,26 @@ const withExcess = ({ count, countMax }: MatchCount, excess: number): MatchCount
   countMax: Math.max(countMax, excess),
 });
 
-export async function alterQueue(
-  client: Client,
+export async function impactOfLimits(
+  queues: Queues,
   name: string,
-  change: QueueSettingsChange,
-  run: Run,
-): Promise<{ settings: QueueSettings; impact: Impact }> {
-  const { queues } = client.admin();
-  const given = queueSettingsOf(change);
-  const impact = Object.keys(given).some((setting) => REMOVING_SETTINGS.includes(setting))
-    ? await tryImpact(run, async (limits) => {
-        const queue = await queues.describe(name, limits);
-        const values = Object.entries(given).filter(([, value]) => value !== null);
-        return impactOf(client, queue, { ...queue.settings, ...Object.fromEntries(values) }, limits);
-      })
-    : NO_IMPACT;
-  return { settings: await queues.alter(name, change, { ...run.limits, dryRun: run.dryRun }), impact };
+  given: Partial<QueueSettings>,
+  options: DryRunOptions,
+): Promise<Impact> {
+  if (!Object.keys(given).some((setting) => REMOVING_SETTINGS.includes(setting))) return NO_IMPACT;
+  const impact = await tryRead(options, async (limits) => {
+    const queue = await queues.describe(name, limits);
+    return impactOf(queues.messages, queue, { ...queue.settings, ...given }, limits);
+  });
+  return impact instanceof CallboardError ? impactUnknown(impact) : impact;
 }
 
 async function impactOf(
-  client: Client,
-  { name, ready, partitions, settings: before }: QueueDescription,
+  messages: QueueMessages,
+  { name, ready, partitions, settings: before }: Described,
   after: QueueSettings,
   limits: CallOptions,
 ): Promise<Impact> {
-  const { messages } = client.admin().queues;
   const beyondKeepLimits = async (state: 'completed' | 'cancelled' | 'failed'): Promise<MatchCount> => {
     const [old, next] = [keepLimitsOf(before, state), keepLimitsOf(after, state)];
     const count = (olderThanMs: number) => messages.count(name, state, { olderThanMs, ...limits });

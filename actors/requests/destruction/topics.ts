@@ -1,0 +1,151 @@
+/** The calls that delete a topic or its records, at once or by a shorter retention. */
+
+import { canKeep } from '../../../src/core/catalog/shortened-topics.ts';
+import { mayBeOwned } from '../../../src/model/components/components.ts';
+import { failed, ok, type Result } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
+import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
+import { droppedFor, handlesMessages, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
+import { type Impact, seenAt } from '../../../src/model/operations/impact.ts';
+import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/undo.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
+import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
+import type { Task } from '../../messaging/task.ts';
+import { changeTopic, defaultsCall } from '../catalog.ts';
+import { ofAlteration, ofDefaults, ofDeletion, ofSettings } from '../dependents/previews.ts';
+import { lengthOf, type Measured, Survey } from '../dependents/survey.ts';
+import { deleteRecords } from '../partitions.ts';
+import { catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
+import { settingsCall } from '../settings.ts';
+import { keepMsOf } from '../undo/kind.ts';
+import type { Counted, Destructions } from './sequence.ts';
+
+type Emptying = RequestOf<'emptyTopic'>;
+
+const FINAL = 'This cannot be undone.';
+const LATER_MESSAGES = 'Messages that arrive later, also delayed ones, are kept.';
+
+export const TOPICS = {
+  deleteTopic: {
+    check: changeTopic,
+    *count(context, { name }) {
+      const topic = yield* topicNamed(context, name);
+      return topic.ok ? yield* ofDeletion(context, [topic.value]) : topic;
+    },
+    keeps: 'always',
+    apply: changeTopic,
+  },
+  alterTopic: { check: changeTopic, count: ofAlteration, keeps: 'always', apply: changeTopic },
+  alterSettings: { check: settingsCall, count: ofSettings, keeps: 'always', apply: settingsCall },
+  alterDefaults: { check: defaultsCall, count: ofDefaults, keeps: 'always', apply: defaultsCall },
+  emptyTopic: { check: handlerOf(checkEmptying), count: countEmptying, keeps: 'always', apply: handlerOf(empty) },
+  // Kafka Streams trims its own topics all the time, so nothing is kept.
+  deleteRecords: { check: deleteRecords, count: countTrimming, keeps: 'never', apply: deleteRecords },
+} satisfies Destructions;
+
+/** A real request is counted only to find a protected queue that needs the records. */
+function* countTrimming(context: RequestContext, request: RequestOf<'deleteRecords'>): Counted<'deleteRecords'> {
+  const survey = new Survey(context);
+  const topics = [...new Set(request.parts.flatMap(({ topic }) => context.metadata.topic(topic) ?? []))];
+  if (!request.validateOnly && !topics.some((topic) => survey.mayFeedProtected(topic))) return ok({});
+  const before = new Map(request.parts.map((part) => [`${part.topic}/${part.partition}`, part.before]));
+  const spans = (yield* survey.measure(topics)).map((span) =>
+    upTo(span, before.get(`${span.topic}/${span.partition}`) ?? 0),
+  );
+  return yield* lossOf(survey, topics, spans);
+}
+
+const upTo = (span: Measured, offset: number): Measured => ({
+  ...span,
+  before: Math.max(span.begin, Math.min(span.end, offset)),
+});
+
+function* lossOf(survey: Survey, topics: Topic[], spans: readonly OffsetSpan[]): Task<Result<{ impact: Impact }>> {
+  survey.add(...(yield* survey.consumers(topics, spans, false)));
+  const { dependents, notes } = survey.result();
+  const effects = dependents.filter((one) => handlesMessages(one) || one.kind === 'dead letters').map(droppedFor);
+  return survey.unlessProtected({ deleted: lengthOf(spans), effects, notes });
+}
+
+/** The records that an emptying takes: those that its dry run has seen, or else all. */
+function* recordsOf(context: RequestContext, { name, seen }: Emptying): Task<Result<[Topic, Measured[]]>> {
+  const topic = yield* topicNamed(context, name);
+  if (!topic.ok) return topic;
+  const spans = yield* new Survey(context).measure([topic.value]);
+  if (spans.length < topic.value.partitions.length)
+    return failed('UNAVAILABLE', `some partitions of ${name} did not answer`);
+  return ok([topic.value, spans.map((span) => upTo(span, seenAt(seen, `end.${span.log}`) ?? span.end))]);
+}
+
+const isKept = (context: RequestContext, topic: Topic): boolean =>
+  keepMsOf(context) > 0 && canKeep((name) => context.metadata.topic(name), topic, topic.settings);
+
+function* countEmptying(context: RequestContext, request: Emptying): Counted<'emptyTopic'> {
+  const records = yield* recordsOf(context, request);
+  if (!records.ok) return records;
+  const [topic, spans] = records.value;
+  const loss = yield* lossOf(new Survey(context), [topic], spans);
+  if (!loss.ok) return loss;
+  const { impact } = loss.value;
+  const notes = [...impact.notes, ...(isKept(context, topic) ? [] : [FINAL]), LATER_MESSAGES];
+  const seen = request.validateOnly && { seen: spans.map(({ log, before }) => `end.${log}=${before}`).join('&') };
+  return ok({ impact: { ...impact, notes }, ...seen });
+}
+
+/** Deletes the records before these offsets for good. Offset 0 changes nothing, but meets the same refusals. */
+function* trim(context: RequestContext, topic: Topic, offsets: readonly number[]): Task<Result<ReplyOf<'emptyTopic'>>> {
+  const parts = offsets.map((at, index) => ({
+    topic: topic.id,
+    partition: id<PartitionIndex>(index),
+    before: id<Offset>(at),
+  }));
+  const trimmed = yield* handle(context, deleteRecords, { call: 'deleteRecords', parts });
+  const [fault] = trimmed.ok
+    ? trimmed.value.parts.flatMap((part) => ('fault' in part ? part.fault : []))
+    : [trimmed.fault];
+  return fault === undefined ? ok({ call: 'emptyTopic' }) : { ok: false, fault };
+}
+
+function* checkEmptying(context: RequestContext, { name }: Emptying): Task<Result<ReplyOf<'emptyTopic'>>> {
+  const topic = yield* topicNamed(context, name);
+  if (!topic.ok) return topic;
+  if (isKept(context, topic.value) && !supports(context.metadata.cluster, 'safeDefaults'))
+    return failed('INVALID_REQUEST', 'emptying a topic could not be undone yet; upgrade all nodes first');
+  const checked = yield* trim(
+    context,
+    topic.value,
+    topic.value.partitions.map(() => 0),
+  );
+  // The partitions guard only a running component's state. A deletion is also refused for its inbox and its retries.
+  const removal =
+    checked.ok && mayBeOwned(name) && (yield* catalogStep(context, { type: 'remove', name, validateOnly: true }));
+  return removal && !removal.ok ? removal : checked;
+}
+
+/** The records are kept by hiding them, like those of a shortened retention. */
+function* empty(context: RequestContext, request: Emptying): Task<Result<ReplyOf<'emptyTopic'>>> {
+  const checked = yield* checkEmptying(context, request);
+  const records = checked.ok ? yield* recordsOf(context, request) : checked;
+  if (!records.ok) return records;
+  const [topic, spans] = records.value;
+  const ends = spans.map(({ before }) => before);
+  if (request.undo === undefined || !isKept(context, topic) || lengthOf(spans) === 0)
+    return yield* trim(context, topic, lengthOf(spans) === 0 ? [] : ends);
+  const loss = yield* lossOf(new Survey(context), [topic], spans);
+  if (!loss.ok) return loss;
+  const user = context.principal?.()?.user;
+  const entry: RetentionUndo = {
+    kind: 'retention',
+    id: request.undo,
+    action: EMPTY_ACTION,
+    subject: topic.name,
+    topic: topic.id,
+    at: context.now(),
+    ...(user !== undefined && { user }),
+    messages: lengthOf(spans),
+    bytes: spans.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+    dropped: loss.value.impact.effects.filter(({ dropped }) => dropped > 0),
+  };
+  const hidden = yield* catalogStep(context, { type: 'empty', entry, starts: [spans.map(({ begin }) => begin), ends] });
+  return hidden.ok ? checked : hidden;
+}
