@@ -179,7 +179,7 @@ class Monitor implements Actor<Inbox> {
         respond(this.#init.requests.activity?.refusals?.report() ?? []);
         break;
       case 'auditLog':
-        this.#readAuditLog(query.limit, respond, refuse);
+        this.#readAuditLog(query, respond, refuse);
         break;
       case 'disconnect':
         respond(this.#disconnect(query.actor, query.users));
@@ -288,15 +288,24 @@ class Monitor implements Actor<Inbox> {
     return { topics: topics.map(({ id, name, settings }) => [id, name, settings.amqpExchange === VHOST_TOPIC_MARK]) };
   }
 
-  #readAuditLog(limit: number, respond: (result: unknown) => void, refuse: (fault: Fault) => void): void {
+  #readAuditLog(
+    { limit, search }: MonitorQuery & { readonly kind: 'auditLog' },
+    respond: (result: unknown) => void,
+    refuse: (fault: Fault) => void,
+  ): void {
     this.#pending++;
     this.#context.when<Result<AccessReply>>(
-      (done) => this.#init.requests.security.execute({ call: 'auditLog', limit }, SELF, done),
+      (done) =>
+        this.#init.requests.security.execute(
+          { call: 'auditLog', limit, search: search ?? '', isLocal: true },
+          SELF,
+          done,
+        ),
       (result) =>
         resume(() => {
           this.#pending--;
-          if (result.ok) respond((result.value as ReplyOf<'auditLog'>).entries);
-          else refuse(result.fault);
+          if (!result.ok) refuse(result.fault);
+          else respond(search === undefined ? (result.value as ReplyOf<'auditLog'>).entries : result.value);
         }),
     );
   }

@@ -67,7 +67,7 @@ export function guardRequest(
   run: Run,
 ): void {
   const rights = rulesOf(request);
-  const logged = security.audits && isAudited(request) ? audited(security, principal, request, done) : done;
+  const logged = security.audits && isAudited(request) ? auditing(security, principal, request, done) : done;
   const respond = rights.rechecked ? rechecking(security, principal, rights.needs(request), logged) : logged;
   if (!security.enabled && !security.policy?.restricts) {
     run(request, respond);
@@ -81,6 +81,13 @@ export function guardRequest(
   else if (request.call === 'resolve') guardResolve(security, deny, request, respond, run);
   else if (rights.each === undefined) run(request, filtered);
   else guardPartitions(rights.each, deny, request, filtered, run);
+}
+
+function auditing(security: ConnectionSecurity, principal: Principal, request: ControlRequest, done: Done): Done {
+  return (reply, holds) => {
+    security.auditCall(principal, request, reply);
+    done(reply, holds);
+  };
 }
 
 function rechecking(security: ConnectionSecurity, principal: Principal, needs: readonly Need[], done: Done): Done {
@@ -157,22 +164,4 @@ function guardResolve(
   run({ ...request, names: allowed, ids: allowedIds, create: allowed.some(creates) }, (reply, holds) =>
     done(reply?.call === 'resolve' ? { ...reply, topics: interleave(denials, reply.topics) } : reply, holds),
   );
-}
-
-function audited(security: ConnectionSecurity, principal: Principal, request: ControlRequest, done: Done): Done {
-  const { needs, each, audited: shown } = rulesOf(request);
-  const { call: operation, principal: _, ...details } = { principal, ...(shown?.(request) ?? request) };
-  const topic = each && partitionsOf(request, each[0])[0]?.topic;
-  const { type, name } = needs(request)[0] ?? (topic === undefined ? CLUSTER : { type: 'topic', name: topic });
-  const resource = { type, name: typeof name === 'string' ? name : (security.topic(name)?.name ?? String(name)) };
-  return (reply, holds) => {
-    const outcomes = (reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[];
-    const error = outcomes.every((outcome) => outcome?.fault) ? outcomes[0]?.fault?.code : undefined;
-    // They come first, because long details are cut off.
-    const previous = reply?.call === 'resetGroup' && {
-      previous: reply.parts.flatMap((part) => ('from' in part ? [[part.topic, part.partition, part.from]] : [])),
-    };
-    security.audit(principal, { operation, resource, details: { ...previous, ...details }, error });
-    done(reply, holds);
-  };
 }

@@ -3,6 +3,7 @@ import type { Policy } from '../../src/core/access/policy.ts';
 import type { Origin, Principal, SaslMechanism, Security } from '../../src/model/access/access.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { AccessReply, AccessRequest } from '../../src/requests/calls/access.ts';
+import type { Reply, Request } from '../../src/requests/request.ts';
 
 export interface SaslInput {
   readonly mechanism: SaslMechanism;
@@ -30,5 +31,7 @@ export interface ConnectionSecurity extends Security {
   /** The identity of a connection before any login: anonymous, that of its certificate, or none. */
   identify(origin: Origin): Principal | null;
   sasl(input: SaslInput, origin: Origin, done: (result: Result<SaslOutput>) => void): void;
+  /** Writes the audit entry that follows from the call's record. */
+  auditCall(principal: Principal, request: Request, reply: Reply | null): void;
   execute(request: AccessRequest, caller: Principal & Origin, done: (result: Result<AccessReply>) => void): void;
 }

@@ -6,7 +6,6 @@ import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { UNKNOWN_ADDRESS } from '../base/address-range.ts';
 import { CallboardError } from '../client/errors.ts';
 import {
-  CLUSTER,
   type Credentials,
   type Origin,
   originOf as originOfSocket,
@@ -44,7 +43,7 @@ export class Logins {
   /** @throws CallboardError if the caller is not authenticated. */
   async identify(request: IncomingMessage): Promise<Principal> {
     const token = this.#tokenOf(request);
-    if (token === undefined) return this.#authenticate(credentialsOf(request), request);
+    if (token === undefined) return this.#authenticate(credentialsOf(request), originOf(request));
     const known = await this.#shared.find(token);
     if (known === undefined) throw new CallboardError('AUTHENTICATION_REQUIRED', 'the login has ended');
     // Rules and bans apply to the address of this request.
@@ -64,7 +63,8 @@ export class Logins {
 
   /** Returns a bearer token for all nodes, so that a browser need not keep the password. */
   async open(user: string, password: string, request: IncomingMessage): Promise<{ token: string; expiresAt: number }> {
-    const { address: _, ...identity } = await this.#authenticate({ type: 'password', user, password }, request);
+    const origin: Origin = { ...originOf(request), isPortal: true };
+    const { address: _, ...identity } = await this.#authenticate({ type: 'password', user, password }, origin);
     const expiresAt = Math.min(brokerNow() + LOGIN_MS, identity.expiresAt ?? Number.POSITIVE_INFINITY);
     // Without authentication no password was checked, so the token must not count once it is turned on.
     if (!this.#security.enabled) return { token: 'login.0.unchecked', expiresAt };
@@ -74,7 +74,8 @@ export class Logins {
   async close(request: IncomingMessage, principal: Principal): Promise<void> {
     const token = this.#tokenOf(request);
     if (token === undefined) return;
-    if (token.startsWith('sso.')) this.#security.audit(principal, { operation: 'logout', resource: CLUSTER });
+    const budget = token.startsWith('sso.') ? undefined : 'portal';
+    this.#security.audit(principal, { operation: 'logout', resource: { type: 'user', name: principal.user }, budget });
     await this.#shared.delete(token);
   }
 
@@ -103,8 +104,7 @@ export class Logins {
     return token.startsWith('login.') || (token.startsWith('sso.') && this.singleSignOn) ? token : undefined;
   }
 
-  async #authenticate(credentials: Credentials, request: IncomingMessage): Promise<Principal> {
-    const origin = originOf(request);
+  async #authenticate(credentials: Credentials, origin: Origin): Promise<Principal> {
     // A request without any credentials is not a failed login.
     if (this.#security.enabled && credentials.type === 'none' && origin.certificate === undefined)
       throw new CallboardError(

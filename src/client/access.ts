@@ -3,7 +3,7 @@
 import type { AclRule, Ban, TopicMode } from '../model/access/access.ts';
 import type { DelegationReport, Findings } from '../model/access/delegations.ts';
 import type { Impact } from '../model/operations/impact.ts';
-import type { AuditEntry, TopicAccess, UserDescription, UserOptions } from '../requests/calls/access.ts';
+import type { AuditEntry, AuditSearch, TopicAccess, UserDescription, UserOptions } from '../requests/calls/access.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { type DestructiveOptions, operate } from './operation.ts';
@@ -135,5 +135,17 @@ export class Access {
   async auditLog(limit = 100, options?: CallOptions): Promise<readonly AuditEntry[]> {
     checkOptions(this.#connection.reporter, 'access.auditLog()', options, CALL_OPTIONS);
     return (await this.#connection.call({ call: 'auditLog', limit }, options)).entries;
+  }
+
+  /**
+   * Searches the whole audit logs of all nodes for a text, in any case. Returns the newest `limit` matches, at most 1,000.
+   * @throws CallboardError if the connected node runs release 0.6.0, which cannot search.
+   * @example const { entries, more, missing } = await client.access().searchAuditLog('user:alice');
+   */
+  async searchAuditLog(search: string, limit = 100, options?: CallOptions): Promise<AuditSearch> {
+    checkOptions(this.#connection.reporter, 'access.searchAuditLog()', options, CALL_OPTIONS);
+    const request = { call: 'auditLog', limit, search } as const;
+    const { entries, more, missing } = (await this.#connection.call(request, options)) as AuditSearch;
+    return { entries: entries.slice(-limit), more: more || entries.length > limit, missing };
   }
 }

@@ -30,7 +30,7 @@ export type { Dependent, Dependents } from '../model/operations/dependents.ts';
 export type { ConsumerKind, Effect, Impact } from '../model/operations/impact.ts';
 export type { Backoff, MessageState, QueueSettings, QueueTotals } from '../model/queues/queue.ts';
 export type { Topic, TopicSettings } from '../model/topics/topic.ts';
-export type { AuditEntry, TopicAccess, UserDescription } from '../requests/calls/access.ts';
+export type { AuditEntry, AuditSearch, MissingNode, TopicAccess, UserDescription } from '../requests/calls/access.ts';
 export type {
   ActorStatus,
   ClusterStatus,

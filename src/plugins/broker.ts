@@ -29,7 +29,7 @@ import type { Topic, TopicSettings } from '../model/topics/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topics/topic.ts';
 import type { ReplyOf } from '../requests/request.ts';
 
-export type Ask = (to: Address, message: Message) => Promise<Message>;
+export type Ask = (to: Address, message: Message, timeoutMs?: number) => Promise<Message>;
 
 /** The bridge actor numbers the requests. */
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, 'request'> : never;

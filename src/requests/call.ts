@@ -4,7 +4,7 @@
  * so the handlers are elsewhere, in actors/requests.
  */
 import type { Action } from '../model/access/access.ts';
-import type { TopicId } from '../model/ids.ts';
+import type { PartitionId, TopicId } from '../model/ids.ts';
 import type { QueueRef } from '../model/queues/queue.ts';
 import type { May, Need } from './needs.ts';
 import { type Direction, directionOf, type Layout, type ValueIn } from './shapes/direction.ts';
@@ -31,6 +31,32 @@ type PartitionList<Q> = {
   [K in keyof Q]-?: NonNullable<Q[K]> extends readonly { readonly topic: TopicId }[] ? K : never;
 }[keyof Q];
 
+/** What a request acts on: a type, such as `user`, and one or more names. Without a name it is the cluster. */
+export type Subject = readonly [type: string, names: string | number | readonly (string | number)[]];
+
+/** What an audit entry says beyond the call's name and the request's fields. */
+export interface Audited<Q> {
+  /** Default: the resource of the first need, or else the topics of the listed partitions. */
+  readonly subject?: Subject;
+  /** The words that tell this request from others of the same call. Default: the request's `action`. */
+  readonly action?: string | undefined;
+  /** Replaces the fields of the request that may hold secrets. */
+  readonly redacted?: Partial<Q>;
+  /** Facts from the reply. An `impact` is added without this rule. */
+  readonly outcome?: object | undefined;
+}
+
+export interface AuditContext<R> {
+  /** Undefined if the request was refused. */
+  readonly reply: R | undefined;
+  /** In Unix ms. */
+  readonly now: number;
+  /** The id itself if there is no such topic. */
+  readonly topicName: (topic: TopicId) => string | TopicId;
+  /** Such as `orders/3`. It takes a pass over all topics. */
+  readonly partitionName: (partition: PartitionId) => string;
+}
+
 export interface Rules<Q, R, Effect = CallEffect> {
   readonly effect: Varying<Q, Effect>;
   /** For a call that can also ask for a dry run in another way than by `validateOnly`. */
@@ -48,13 +74,9 @@ export interface Rules<Q, R, Effect = CallEffect> {
   readonly coordinatorNeeds?: 'read' | 'delete' | null;
   /** Removes from the reply what the client may not see. */
   readonly visible?: (reply: R, may: May) => R;
-  /**
-   * Every request that is not a read or a dry run is audited, with the resource of its first need. False exempts the
-   * routine work of applications.
-   */
+  /** Every request that is not a read or a dry run is audited. False exempts the routine work of applications. */
   readonly audit?: Varying<Q, boolean>;
-  /** The request as the audit log may show it. */
-  readonly audited?: (request: Q) => Q;
+  readonly audited?: (request: Q, context: AuditContext<R>) => Audited<Q>;
   /** Default: `safe` for a read, and otherwise `never`. */
   readonly retry?: Varying<Q, Retry>;
   /** A starting node holds the request until it has loaded its metadata. Default: true for a `destroy`. */

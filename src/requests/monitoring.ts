@@ -100,7 +100,7 @@ export type MonitorQuery =
       readonly bytes: number;
     }
   | { readonly kind: 'refusals' }
-  | { readonly kind: 'auditLog'; readonly limit: number }
+  | { readonly kind: 'auditLog'; readonly limit: number; readonly search?: string }
   /** These two stay within a node. */
   | { readonly kind: 'groupReadings' }
   | { readonly kind: 'httpRefusal'; readonly user: string; readonly topic: string; readonly fault: Fault }
@@ -134,8 +134,8 @@ export interface MonitorResults {
   readonly httpRead: null;
   readonly httpRefusal: null;
   readonly refusals: readonly ShardRefusal[];
-  /** Oldest first. */
-  readonly auditLog: readonly AuditEntry[];
+  /** Oldest first. A node of 0.6.0 sends no `search`, ignores it, and knows only the plain list. */
+  readonly auditLog: readonly AuditEntry[] | { readonly entries: readonly AuditEntry[]; readonly more: boolean };
   /** False if there is no such connection. */
   readonly disconnect: boolean;
   readonly call: Reply;

@@ -135,9 +135,10 @@ export class Client {
     host.init.requests.activity?.refused(this.principal.user, 'amqp', topic, cause);
   }
 
-  audit(operation: string, type: 'queue' | 'exchange', name: string, error?: string): void {
+  audit(operation: string, type: 'queue' | 'exchange', name: string, error?: string, action?: string): void {
     this.environment.security.audit(this.principal, {
       operation: `amqp.${operation}`,
+      action,
       resource: { type, name: rightOn('describe', type, this.vhost.name, name).name },
       error,
     });

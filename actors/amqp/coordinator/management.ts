@@ -10,7 +10,7 @@ import type {
   Policy,
   Refused,
 } from '../../../src/model/amqp/management.ts';
-import { policyScope } from '../../../src/model/amqp/mapping.ts';
+import { policyScope, qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { newUndoId, undoEntry } from '../../../src/model/operations/undo.ts';
@@ -161,7 +161,7 @@ function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 
   const refusal = denial && (operator ? denial : security.authorize(principal, 'alterConfigs', scope));
   security.audit(principal, {
     operation: `amqp.${change.change}`,
-    resource: scope,
+    resource: { type: 'policy', name: qualifiedName(vhost.name, name) },
     details: change,
     error: refusal?.code,
   });

@@ -317,7 +317,8 @@ function redeclareQueue(client: Client, existing: AmqpQueue, definition: QueueDe
     comparable({ ...definition, args: { ...completed(args, current.args), ...protection } }),
     comparable({ ...current, args: merged }),
   );
-  if (isProtected !== current.args['x-protected']) client.audit('queue.declare', 'queue', name);
+  if (isProtected !== current.args['x-protected'])
+    client.audit('queue.declare', 'queue', name, undefined, isProtected ? 'set protection' : 'remove protection');
   if ([...OPTIONAL_ON_REDECLARE, 'x-protected' as const].some((key) => merged[key] !== current.args[key]))
     vhost.redefineQueue(existing, merged, client.targetOf(null).topicName);
   const exchange = args['x-dead-letter-exchange'];

@@ -133,6 +133,7 @@ function* changeUndoably(context: RequestContext, request: GroupRequest, change:
       details: {
         previous: previous.map(({ topic, partition, offset }) => [topic, partition, offset]),
         offsets: request.offsets.map(({ topic, partition, offset }) => [topic, partition, offset]),
+        topics: [...new Set(previous.map(({ topic }) => context.metadata.topic(topic)?.name))],
       },
       error: faults.every(Boolean) ? faults[0]?.code : undefined,
     });

@@ -1,4 +1,5 @@
 /** The sections `users`, `rules` and `quotas`. */
+
 import { pbkdf2 } from 'node:crypto';
 import { promisify } from 'node:util';
 import { SCRAM_HASHES, scramKeys } from '../../client/network/scram-keys.ts';
@@ -12,7 +13,7 @@ import {
   parseForeignHash,
   parseScramHash,
 } from '../../model/access/password-hash.ts';
-import { QUOTAS_MAX, type Quota, USER_MARK } from '../../model/budgets/quota.ts';
+import { ownerOfQuota, QUOTAS_MAX, type Quota, USER_MARK } from '../../model/budgets/quota.ts';
 import { BYTE_UNITS, showBytes } from '../../model/units.ts';
 import { isAppRule } from '../apps/rules.ts';
 import { readApps } from '../apps/storage.ts';
@@ -266,7 +267,7 @@ function limitOf(name: (typeof LIMITS)[number], entry: Entry): number {
 async function alterQuota({ api, session }: Cluster, client: Quota['client'], limits: Limits): Promise<void> {
   const change = { client, ...Object.fromEntries(LIMITS.map((name) => [name, limits[name] ?? null])) };
   await api.broker.ask('catalog', { type: 'alterQuota', change, validateOnly: false });
-  session.audit('alterQuota', CLUSTER.type, CLUSTER.name, { change });
+  session.audit('alterQuota', ...ownerOfQuota(client), { change });
 }
 
 export const quotas: Section = {

@@ -35,7 +35,7 @@ export interface ClusterUses extends Coverage {
 export async function collectUses(broker: Broker): Promise<ClusterUses> {
   const [{ topics }, { reports, missing }] = await Promise.all([
     broker.monitor({ kind: 'useScope' }),
-    gatherReports(broker, 'shards', (at) => broker.monitor({ kind: 'uses' }, at)),
+    gatherReports(broker, (at) => broker.monitor({ kind: 'uses' }, at)),
   ]);
   // Read last, because a shard forgets a use once it is saved.
   const documents = await broker.readDocuments(USE_DOCUMENTS);

@@ -3,7 +3,7 @@
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { digestsOf } from '../../core/access/bans.ts';
-import { ANONYMOUS, CLUSTER, type Origin, type Principal } from '../../model/access/access.ts';
+import { ANONYMOUS, type Origin, type Principal } from '../../model/access/access.ts';
 import { KIB } from '../../model/limits.ts';
 import { acceptsSecrets } from '../../settings/auth.ts';
 import type { AdminHost, Broker } from '../broker.ts';
@@ -34,19 +34,20 @@ export class SingleSignOn {
   async finish(url: string, secret: string, origin: Origin): Promise<{ token: string; expiresAt: number }> {
     const { security } = this.#host;
     const { address } = origin;
-    const event = { operation: 'login', resource: CLUSTER };
     let user = ANONYMOUS;
+    const audit = (details: object, error?: string): void =>
+      security.audit({ user, address }, { operation: 'login', resource: { type: 'user', name: user }, details, error });
     try {
       this.#checkOrigin(origin);
       const { subject, ...vouched } = await this.#provider.finish(url, secret);
       user = vouched.user;
       const login = this.#admit(vouched, address);
       const token = await this.#logins.add('sso', login);
-      security.audit({ user, address }, { ...event, details: { subject, groups: login.groups } });
+      audit({ subject, groups: login.groups });
       return { token, expiresAt: login.expiresAt };
     } catch (error) {
       const { code, message } = toApiError(error as Error);
-      security.audit({ user, address }, { ...event, details: { reason: message }, error: code });
+      audit({ reason: message }, code);
       throw error;
     }
   }

@@ -37,11 +37,27 @@ function clientJson(session: Session, at: ShardRef, { actor, ...client }: Client
   };
 }
 
+/** A client without an id of its own is named by its connection. */
+export function auditDisconnect(
+  session: Session,
+  connection: string,
+  { client, user, protocol, remote }: ClientReport,
+): void {
+  session.audit('disconnectClient', 'client', client || connection, { user, protocol, remote, connection });
+}
+
 export function clientRoutes(api: Api): void {
   const { broker } = api;
-  async function locate(id: string): Promise<{ at: ShardRef; actor: string } | undefined> {
+  async function find(
+    id: string,
+    own: false | { users: readonly string[] },
+  ): Promise<{ at: ShardRef; client: ClientReport } | undefined> {
     const at = (await shardsOf(broker)).find((shard) => id.startsWith(prefixOf(shard)));
-    return at && { at, actor: id.slice(prefixOf(at).length).replace(':', '/') };
+    if (at === undefined) return undefined;
+    const actor = id.slice(prefixOf(at).length).replace(':', '/');
+    const query = { search: '', slow: false, offset: 0, limit: 1, inDetail: true, actor, ...own };
+    const [client] = (await broker.monitor({ kind: 'clients', ...query }, at)).items;
+    return client && { at, client };
   }
 
   const access = 'delegated';
@@ -74,22 +90,18 @@ export function clientRoutes(api: Api): void {
 
   api.get('/clients/:id', { summary: 'Describe a connected client', access }, async ({ session, params: { id } }) => {
     const own = !session.may('describe', CLUSTER) && { users: session.users };
-    const place = await locate(id);
-    if (place === undefined) throw notFound(`client ${id}`);
-    const { at, actor } = place;
-    const query = { search: '', slow: false, offset: 0, limit: 1, inDetail: true, actor, ...own };
-    const [found] = (await broker.monitor({ kind: 'clients', ...query }, at)).items;
+    const found = await find(id, own);
     if (found === undefined) throw notFound(`client ${id}`);
-    return clientJson(session, at, found);
+    return clientJson(session, found.at, found.client);
   });
 
   api.delete('/clients/:id', { summary: 'Disconnect a client', access }, async ({ session, params: { id } }) => {
     const own = !session.may('alter', CLUSTER) && { users: session.users };
-    const { at, actor } = (await locate(id)) ?? {};
-    const found = actor && (await broker.monitor({ kind: 'disconnect', actor, ...own }, at));
+    const found = await find(id, own);
     // A caller who can list the clients of other users must not be told that they are gone.
     if (!found && session.may('describe', CLUSTER)) session.require('alter', CLUSTER);
-    if (!found) throw notFound(`client ${id}`);
-    session.audit('disconnectClient', 'client', id);
+    if (!found || !(await broker.monitor({ kind: 'disconnect', actor: found.client.actor, ...own }, found.at)))
+      throw notFound(`client ${id}`);
+    auditDisconnect(session, id, found.client);
   });
 }

@@ -55,9 +55,7 @@ function visibleTo(session: Session, rows: readonly ShardRefusal[]): Refusal[] {
 export function refusalRoutes(api: Api): void {
   const { broker } = api;
   const readRows = reused(async () => {
-    const { reports, missing } = await gatherReports(broker, 'shards', (at) =>
-      broker.monitor({ kind: 'refusals' }, at),
-    );
+    const { reports, missing } = await gatherReports(broker, (at) => broker.monitor({ kind: 'refusals' }, at));
     const rows = reports.flatMap(({ report }) => report);
     return { rows: merged(rows, ({ isById }) => isById), missing };
   });

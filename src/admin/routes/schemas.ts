@@ -103,7 +103,7 @@ export function schemaRoutes(api: Api): void {
           if (!registry.topicsBoundTo(subject).includes(name)) session.require('alterConfigs', resourceOf(subject));
         return bind(registry, name, body);
       });
-      session.audit('bindSchema', 'topic', name);
+      session.audit('bindSchema', 'topic', name, body);
       return binding;
     },
   );

@@ -82,6 +82,8 @@ export interface Origin {
   readonly username?: string | undefined;
   /** For MQTT: the listener's proxy terminates TLS, though this client may have bypassed it. */
   readonly expectsTls?: true;
+  /** The login asks for a bearer token, as the portal's does. */
+  readonly isPortal?: true;
 }
 
 /** @param socket has `remote` in the form `address:port`. */
@@ -106,11 +108,15 @@ export type Credentials =
 
 export interface AuditEvent {
   readonly operation: string;
+  /** Tells apart what one operation can do, such as `add ban` and `lift ban`. */
+  readonly action?: string | undefined;
   readonly resource: { readonly type: string; readonly name: string };
   /** JSON data. Members named like passwords, tokens or secrets are hidden. */
   readonly details?: unknown;
   /** The fault code, if the operation was denied or failed. */
   readonly error?: string | undefined;
+  /** For a password login or its logout: the hourly budget of entries that it counts against. */
+  readonly budget?: 'portal' | 'administrators' | 'clients' | undefined;
 }
 
 export interface Authorizer {

@@ -37,3 +37,7 @@ export const DEBT_MS_MAX = 600_000;
  * reports its usage as client id, mark and user name. Neither name can contain the mark.
  */
 export const USER_MARK = '\n';
+
+/** Whose quota this is, for the audit log. */
+export const ownerOfQuota = (client: Quota['client']): readonly [type: string, name: string] =>
+  client?.startsWith(USER_MARK) ? ['user', client.slice(1) || '(default)'] : ['client', client ?? '(default)'];

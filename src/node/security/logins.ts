@@ -19,6 +19,7 @@ import {
 import { loginFailure, Refusal } from '../../model/refusal.ts';
 import { type AuthSettings, checkMechanism } from '../../settings/auth.ts';
 import type { Keyring } from '../../settings/keyring.ts';
+import type { AuditLog } from './audit-log.ts';
 import { OWN_CLIENT_ID } from './http-answer.ts';
 import { identify } from './identify.ts';
 import type { JwtVerifier } from './jwt.ts';
@@ -35,6 +36,7 @@ type Identity = Omit<Principal, 'address'>;
 export interface LoginOptions {
   readonly settings: AuthSettings;
   readonly logger: Logger;
+  readonly auditLog: Pick<AuditLog, 'append'>;
   readonly passwords: Passwords;
   readonly keyring: Keyring;
   readonly verifyJwt: JwtVerifier | null;
@@ -96,7 +98,8 @@ export class Logins {
     const account = policy.accounts.get(user);
     const signer = credentials.type === 'signature' ? this.#findSigner(account, credentials, isLongSecret) : undefined;
     const throttled = signer === undefined ? this.#throttleKeys(credentials, secret) : [];
-    return this.#attempt(policy, user, throttled, origin, () => this.#verify(account, credentials, origin));
+    const attempt = this.#attempt(policy, user, throttled, origin, () => this.#verify(account, credentials, origin));
+    return credentials.type === 'token' ? attempt : this.#audited(attempt, account, origin);
   }
 
   /** @throws Refusal */
@@ -128,8 +131,35 @@ export class Logins {
       });
     const found = findSecrets();
     const throttled = (await found.catch(() => undefined))?.hasLongPassword ? [] : [user];
-    const principal = await this.#attempt(policy, user, throttled, origin, async () => identityOf(user, await found));
+    const attempt = this.#attempt(policy, user, throttled, origin, async () => identityOf(user, await found));
+    const principal = await this.#audited(attempt, policy.accounts.get(user), origin);
     return { message: serverFinal, principal };
+  }
+
+  /** A failure names only an existing account, because an unknown name may be a password that was typed into the wrong field. */
+  async #audited(attempt: Promise<Principal>, account: Account | undefined, origin: Origin): Promise<Principal> {
+    const budget = origin.isPortal ? 'portal' : account?.admin ? 'administrators' : 'clients';
+    const audit = (user: string, error?: string): void =>
+      this.#options.auditLog.append(
+        { user, address: origin.address },
+        {
+          operation: 'login',
+          action: origin.isPortal ? 'portal' : 'password',
+          resource: { type: 'user', name: user },
+          details: origin.clientId === undefined ? undefined : { clientId: origin.clientId.slice(0, 200) },
+          error,
+          budget,
+        },
+      );
+    try {
+      const principal = await attempt;
+      audit(principal.user);
+      return principal;
+    } catch (error) {
+      // A node that is overloaded or starting has not judged the password.
+      if (error instanceof Refusal && !error.fault.retryable) audit(account?.name ?? ANONYMOUS, error.fault.code);
+      throw error;
+    }
   }
 
   /** Returns what `mqtt.clientCertificates` means for this connection, and refuses it if it lacks a needed certificate. */

@@ -185,7 +185,7 @@ export class NodeSecurity implements ServiceSecurity {
         authenticators: this.#authenticators,
         store: this.#store,
         node: id(this.#settings.node),
-        ask: (to, message) => this.#system.ask(to, message),
+        ask: (to, message, timeoutMs) => this.#system.ask(to, message, timeoutMs),
         auditLog: this.#auditLog,
       });
     });

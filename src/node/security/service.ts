@@ -17,6 +17,7 @@ import { type Keyring, keyringOf } from '../../settings/keyring.ts';
 import { defaultShards } from '../../settings/memory.ts';
 import type { Settings } from '../../settings/settings.ts';
 import type { AuditLog } from './audit-log.ts';
+import { searchAuditLogs } from './audit-search.ts';
 import {
   alterBan,
   alterScram,
@@ -191,7 +192,7 @@ export class SecurityService {
 
   /** @throws Refusal */
   async execute(request: AccessRequest, caller?: Principal & Origin): Promise<AccessReply> {
-    const { store, settings, auditLog } = this.#options;
+    const { store, settings, auditLog, ask, node } = this.#options;
     const policy = await store.read();
     const { call } = request;
     const isDryRun = 'validateOnly' in request && request.validateOnly;
@@ -244,8 +245,11 @@ export class SecurityService {
           consumers: policy.usersAllowed('read', topic),
         };
       }
-      case 'auditLog':
-        return { call, entries: auditLog.read(request.limit) };
+      case 'auditLog': {
+        const { limit, search, isLocal } = request;
+        if (search === undefined || isLocal) return { call, ...(await auditLog.read(limit, search)) };
+        return { call, ...(await searchAuditLogs(ask, node, limit, search)) };
+      }
     }
   }
 

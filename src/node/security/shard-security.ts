@@ -1,12 +1,15 @@
 /** A shard's security hooks. Decisions use the shard's own metadata; everything slow goes to the main thread. */
 import type { ConnectionSecurity, SaslInput } from '../../../actors/requests/security.ts';
+import { brokerDateNow } from '../../../runtime/platform/broker-now.ts';
 import { CallChannel } from '../../../runtime/threads/call-channel.ts';
 import { AUTH_NAMESPACE, Policy } from '../../core/access/policy.ts';
 import type { AuditEvent, Credentials, Origin, Principal } from '../../model/access/access.ts';
 import { SASL_MECHANISMS } from '../../model/access/access.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
+import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { LOGINS_WAITING_MAX } from '../../model/limits.ts';
 import type { ShardMetadata } from '../../model/metadata/shared-metadata.ts';
+import { auditEventOf } from '../../requests/audit-event.ts';
 import type { AccessRequest } from '../../requests/calls/access.ts';
 import { checkMechanism, keepsAuditLog, policyOptionsOf } from '../../settings/auth.ts';
 import type { LiveSettings } from '../../settings/live.ts';
@@ -73,6 +76,15 @@ export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, chann
       metadata.clustered ? JOIN_MS_MAX : 0,
     );
 
+  const audit = (principal: Principal, event: AuditEvent): void => {
+    if (audits) call({ type: 'audit', principal, event }, () => {});
+  };
+  const topicName = (topic: TopicId): string | TopicId => metadata.storedTopic(topic)?.name ?? topic;
+  const partitionName = (partition: PartitionId): string => {
+    const topic = metadata.heirOf(partition);
+    return topic ? `${topic.name}/${topic.partitions.indexOf(partition)}` : String(partition);
+  };
+
   return {
     enabled: options.enabled,
     audits,
@@ -100,8 +112,8 @@ export function shardSecurity(live: LiveSettings, metadata: ShardMetadata, chann
     },
     sasl: (input, origin, done) => logIn({ type: 'sasl', input, origin }, done),
     execute: (request, caller, done) => call({ type: 'execute', request, caller }, done),
-    audit(principal, event) {
-      if (audits) call({ type: 'audit', principal, event }, () => {});
-    },
+    audit,
+    auditCall: (principal, request, reply) =>
+      audit(principal, auditEventOf(request, reply, { topicName, partitionName, now: brokerDateNow() })),
   };
 }

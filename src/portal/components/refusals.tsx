@@ -22,9 +22,10 @@ export const useRefusals = (filter: Filter | null): Refusals | undefined =>
 
 export const LeftOut = ({ missing = [], what }: { missing?: readonly MissingNode[]; what: string }) => (
   <>
-    {missing.map(({ node }) => (
+    {missing.map(({ node, reason }) => (
       <div key={node} class="notice warn">
-        <strong>Incomplete.</strong> Node {node} does not respond, so its {what} are missing.
+        <strong>Incomplete.</strong> Node {node} {reason === 'outdated' ? 'runs an older release' : 'does not respond'},
+        so its {what} are missing.
       </div>
     ))}
   </>

@@ -14,10 +14,22 @@ import { DELEGATION_TYPES, type DelegationReport } from '../../model/access/dele
 import { call, destructiveCall, internalCall, type RepliesOf, type RequestsOf } from '../call.ts';
 import { loginOnly, onCluster, onTopic } from '../needs.ts';
 import { many, topicName } from '../shapes/common.ts';
-import { anyString, flag, integer, list, natural, oneOf, optional, struct, structOf, text } from '../shapes/shape.ts';
+import {
+  anyString,
+  flag,
+  integer,
+  internal,
+  list,
+  natural,
+  oneOf,
+  optional,
+  struct,
+  structOf,
+  text,
+} from '../shapes/shape.ts';
 
 const RULES_PER_REQUEST_MAX = 1_000;
-const AUDIT_ENTRIES_MAX = 1_000;
+export const AUDIT_ENTRIES_MAX = 1_000;
 
 export interface UserDescription {
   readonly name: string;
@@ -56,11 +68,30 @@ export interface AuditEntry {
   readonly user: string;
   readonly address: string;
   readonly operation: string;
-  /** `type:name`. */
+  /** Tells apart what one operation can do, such as `add ban` and `lift ban`. */
+  readonly action?: string;
+  /** `type:name`. Several resources are separated by commas. */
   readonly resource: string;
   /** JSON text, which is truncated if it is long. */
   readonly details?: string;
   readonly error?: string;
+  /** In a search: the node that has recorded the entry. */
+  readonly node?: number;
+}
+
+export interface MissingNode {
+  readonly node: number;
+  /** An `outdated` node runs a release that cannot search its audit log. */
+  readonly reason: 'unreachable' | 'outdated';
+}
+
+export interface AuditSearch {
+  /** Oldest first. */
+  readonly entries: readonly (AuditEntry & { readonly node: number })[];
+  /** Older entries match too. */
+  readonly more: boolean;
+  /** The nodes whose entries are left out. */
+  readonly missing: readonly MissingNode[];
 }
 
 export interface TopicAccess {
@@ -94,10 +125,13 @@ const entry = struct<AuditEntry>({
   user: anyString,
   address: anyString,
   operation: anyString,
+  action: optional(anyString),
   resource: anyString,
   details: optional(anyString),
   error: optional(anyString),
+  node: optional(natural()),
 });
+const missingNode = struct<MissingNode>({ node: natural(), reason: oneOf('unreachable', 'outdated') });
 const delegation = struct<DelegationReport>({
   type: oneOf(...DELEGATION_TYPES),
   name: anyString,
@@ -114,6 +148,7 @@ export const accountCalls = {
     kind: 72,
     effect: 'change',
     needs: onCluster('alter'),
+    audited: (r) => ({ subject: ['user', r.name], action: r.create ? 'create user' : 'change user' }),
     request: struct<UserOptions & { readonly name: string; readonly create: boolean }>({
       name: label,
       create: flag,
@@ -129,12 +164,21 @@ export const accountCalls = {
   alterScram: internalCall<{
     name: string;
     changes: readonly { readonly mechanism: ScramMechanism; readonly password: SaltedPassword | null }[];
-  }>({ effect: 'change', needs: onCluster('alter'), produces: null }),
+  }>({
+    effect: 'change',
+    needs: onCluster('alter'),
+    audited: (r) => ({
+      subject: ['user', r.name],
+      action: r.changes.some(({ password }) => password) ? 'set password' : 'remove password',
+    }),
+    produces: null,
+  }),
   /** Also deletes the user's ACL rules. */
   deleteUser: destructiveCall({
     kind: 73,
     effect: 'destroy',
     needs: onCluster('alter'),
+    audited: (r) => ({ subject: ['user', r.name] }),
     request: { name: label },
     reply: {},
   }),
@@ -143,6 +187,10 @@ export const accountCalls = {
     kind: 75,
     effect: (r) => (r.remove.length > 0 ? 'destroy' : 'change'),
     needs: onCluster('alter'),
+    audited: ({ add, remove }) => ({
+      subject: ['user', [...add, ...remove].map(({ user }) => user)],
+      action: remove.length === 0 ? 'add rule' : add.length === 0 ? 'remove rule' : 'add rule, remove rule',
+    }),
     request: { add: rules, remove: rules },
     reply: { removed: natural() },
   }),
@@ -152,6 +200,10 @@ export const accountCalls = {
     kind: 77,
     effect: (r) => (r.ban.until === 0 ? 'destroy' : 'change'),
     needs: onCluster('alter'),
+    audited: ({ ban: { type, name, until } }, { now }) => ({
+      subject: [type, name],
+      action: until === undefined || until > now ? 'add ban' : 'lift ban',
+    }),
     request: { ban },
     reply: {},
   }),
@@ -163,13 +215,18 @@ export const accountCalls = {
     request: { name: topicName, mode: optional(mode) },
     reply: struct<TopicAccess>({ mode, producers: many(anyString), consumers: many(anyString) }),
   }),
-  /** The node's newest entries, oldest first. */
+  /** The node's newest entries, oldest first. With `search`, each node's newest entries that contain the text. */
   auditLog: call({
     kind: 79,
     effect: 'read',
     needs: onCluster('alter'),
-    request: { limit: integer(1, AUDIT_ENTRIES_MAX) },
-    reply: { entries: many(entry) },
+    request: {
+      limit: integer(1, AUDIT_ENTRIES_MAX),
+      search: optional(text(0, 1_000)),
+      /** Set by a monitor, which searches only its own node. */
+      isLocal: internal<true>(),
+    },
+    reply: { entries: many(entry), more: optional(flag), missing: optional(many(missingNode)) },
   }),
 };
 
@@ -204,6 +261,10 @@ export const accessCalls = {
     kind: 81,
     effect: (r) => (r.endUser !== undefined ? 'destroy' : r.assign !== undefined ? 'change' : 'read'),
     needs: onCluster('alter'),
+    audited: (r) => ({
+      subject: ['user', r.endUser ?? r.assign ?? []],
+      action: r.endUser === undefined ? 'assign user' : 'end messages',
+    }),
     request: {
       type: optional(oneOf(...DELEGATION_TYPES)),
       name: optional(anyString),

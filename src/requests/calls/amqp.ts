@@ -13,7 +13,7 @@ import {
   REPORT_ROWS_MAX,
   type VhostRecord,
 } from '../../model/amqp/management.ts';
-import { byAction, destructiveCall } from '../call.ts';
+import { byAction, destructiveCall, type Subject } from '../call.ts';
 import { onCluster } from '../needs.ts';
 import { anyString, flag, integer, list, natural, nullable, oneOf, type Shape, struct, text } from '../shapes/shape.ts';
 
@@ -24,6 +24,12 @@ export const AMQP_ACTIONS = ['vhosts', 'write', 'report', 'change', 'publish', '
 
 const isForAdministrator = ({ action }: { readonly action: string }): boolean =>
   action === 'write' || action === 'clear';
+
+/** The key of a document is like `vhost/shop` or `user/ann`. */
+function subjectOfKey(key: string): Subject {
+  const [type = '', ...name] = key.split('/');
+  return [type, name.join('/')];
+}
 
 export const amqpCalls = {
   /** Only a `change` that purges or deletes queues and exchanges has a dry run. */
@@ -42,6 +48,10 @@ export const amqpCalls = {
     // The coordinator checks and audits the other actions for each queue and exchange.
     needs: (r) => (isForAdministrator(r) ? onCluster('alter')() : []),
     audit: isForAdministrator,
+    audited: ({ action, name, json }) =>
+      action === 'clear'
+        ? { subject: ['vhost', name] }
+        : { subject: subjectOfKey(name), action: json === 'null' ? 'remove' : action },
     // The payload is in base64.
     produces: ({ action, json }) => (action === 'publish' ? Math.ceil(0.75 * json.length) : 0),
     fetches: ({ json }) => json.length,

@@ -6,7 +6,7 @@ import { type ClusterNode, type PartitionMove, REPLICAS_MAX, type StorageClass }
 import type { OperatorCommand } from '../../model/metadata/cluster-commands.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type MoveThrottle, NO_THROTTLE } from '../../model/metadata/throttles.ts';
-import { call, destructiveCall, type RequestsOf } from '../call.ts';
+import { call, destructiveCall, type RequestsOf, type Subject } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
 import { many, parts, topicId } from '../shapes/common.ts';
 import {
@@ -215,6 +215,18 @@ const change: Shape<ClusterChange> = {
   },
 };
 
+/** Each name takes a pass over all topics. */
+const NAMED_PARTITIONS_MAX = 10;
+
+function subjectOf(change: ClusterChange, nameOf: (partition: PartitionId) => string): Subject {
+  const named = (ids: readonly PartitionId[]): Subject => ['partition', ids.slice(0, NAMED_PARTITIONS_MAX).map(nameOf)];
+  if (change.kind === 'move') return named(change.moves.map(({ partition }) => partition));
+  if (change.kind === 'transfer') return named([change.partition]);
+  if (change.kind === 'preferLeaders') return named(change.partitions);
+  if (change.kind === 'recover') return ['partitionGroup', change.group];
+  return ['node', change.kind === 'rebalance' ? [] : (change.node ?? [])];
+}
+
 // ---- supervision trees
 
 export interface ActorStatus {
@@ -305,6 +317,11 @@ export const clusterCalls = {
     // The controller decides, and a node that cannot reach one has a better reason to give.
     needsMetadata: false,
     needs: (r) => onCluster(r.change.kind === 'throttle' ? 'alterConfigs' : 'alter')(),
+    audit: ({ change }) => !(change.kind === 'rebalance' && change.dryRun),
+    audited: ({ change }, { partitionName }) => ({
+      subject: subjectOf(change, partitionName),
+      action: change.kind === 'drain' && change.cancel ? 'cancel drain' : change.kind,
+    }),
     large: true,
     request: { change },
     reply: { moves },

@@ -127,6 +127,7 @@ export const connectorCalls = {
       replay: 'read',
     }),
     needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(),
+    audited: (r) => ({ subject: ['connector', r.name || '*'] }),
     audit: (r) => !(r.action === 'setAside' && r.setAside?.dryRun),
     // A test that has timed out would do so again.
     retry: (r) => (r.action === 'list' || r.action === 'replay' ? 'safe' : 'never'),

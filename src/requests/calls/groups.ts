@@ -301,6 +301,11 @@ export const groupCalls = {
     needs: onGroup('read'),
     each: ['places', 'read'],
     isDryRun: (r) => r.dryRun === true,
+    audited: (_, { reply }) => ({
+      outcome: reply && {
+        previous: reply.parts.flatMap((part) => ('from' in part ? [[part.topic, part.partition, part.from]] : [])),
+      },
+    }),
     request: {
       group: anyGroupName,
       places: parts(structOf({ ...partitionFields, to: byField('offset', structOf({ offset }), offsetAt) })),

@@ -40,7 +40,10 @@ export const mirrorCalls = {
     needs: (r) => onCluster(r.action === 'list' || r.action === 'status' ? 'describe' : 'alter')(),
     isDryRun: (r) => isDryRun(r.action, r.options),
     // The options may hold the source's credentials.
-    audited: (r) => ({ ...r, options: optionsWithoutSecrets(r.action, r.options) }),
+    audited: (r) => ({
+      subject: ['mirror', r.name],
+      redacted: { options: optionsWithoutSecrets(r.action, r.options) },
+    }),
     // After a failure, the client begins the whole action again if that is safe.
     retry: 'never',
     request: {

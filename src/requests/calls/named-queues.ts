@@ -231,6 +231,7 @@ export const namedQueueCalls = {
     kind: 54,
     effect: 'change',
     needs: onGroup('alterConfigs'),
+    audited: ({ paused }) => ({ action: paused === undefined ? 'limit' : paused ? 'pause' : 'resume' }),
     retry: 'safe',
     request: {
       group: groupName,

@@ -50,6 +50,7 @@ export const pluginCalls = {
       remove: 'destroy',
     }),
     needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(),
+    audited: (r, { reply }) => ({ subject: ['plugin', r.name || (reply?.plugins[0]?.name ?? r.file ?? '')] }),
     request: {
       action: oneOf(...PLUGIN_ACTIONS),
       /** Empty for `list` and `add`. */
@@ -72,6 +73,7 @@ export const pluginCalls = {
       const { control, reply } = actorTopicsOf(name);
       return action === 'requestIds' ? [] : [need('write', 'topic', control), need('read', 'topic', reply)];
     },
+    audited: (r) => ({ subject: ['plugin', r.name] }),
     retry: 'safe',
     request: {
       /** The plugin's name. */

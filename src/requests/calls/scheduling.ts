@@ -65,7 +65,7 @@ const scheduledCount = structOf({ ...partitionFields, messages: natural(), deliv
 export type ScheduledCount = TypeOf<typeof scheduledCount>;
 
 /** Cancelling or rescheduling can hit another client's message, so it needs the right to delete records. */
-const CHANGES_SCHEDULE = { needs: onTopicId('delete'), audit: false, retry: 'unless-gone' } as const;
+const CHANGES_SCHEDULE = { needs: onTopicId('delete'), retry: 'unless-gone' } as const;
 
 const delayCalls = {
   /**
@@ -113,6 +113,7 @@ const delayCalls = {
     kind: 62,
     effect: 'change',
     ...CHANGES_SCHEDULE,
+    audit: false,
     request: { ...handleFields, to: natural(), relative: optional(flag) },
     reply: { handle },
   }),

@@ -1,7 +1,7 @@
 /** The calls for node settings, topic defaults and client quotas. */
 
 import { HIDDEN } from '../../base/printable.ts';
-import type { Quota, QuotaChange } from '../../model/budgets/quota.ts';
+import { ownerOfQuota, type Quota, type QuotaChange } from '../../model/budgets/quota.ts';
 import { LIVENESS, livenessOf, type SettingChange, type SettingValue } from '../../model/metadata/live-settings.ts';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../model/topics/topic-defaults.ts';
@@ -36,10 +36,13 @@ export const settingsCalls = {
     kind: 119,
     effect: 'destroy',
     needs: onCluster('alterConfigs'),
-    // The refused value of another setting may be a secret.
-    audited: (r) => ({
-      ...r,
-      changes: r.changes.map(({ key, value }) => ({ key, value: livenessOf(key) === 'restart' ? HIDDEN : value })),
+    audited: ({ changes }) => ({
+      subject: ['setting', changes.map(({ key }) => key)],
+      action: changes.every(({ value }) => value === null) ? 'reset setting' : 'change setting',
+      // The refused value of another setting may be a secret.
+      redacted: {
+        changes: changes.map(({ key, value }) => ({ key, value: livenessOf(key) === 'restart' ? HIDDEN : value })),
+      },
     }),
     request: { changes: settingChanges },
     reply: {},
@@ -52,11 +55,13 @@ export const settingsCalls = {
   alterDefaults: internalDestructiveCall<{ change: DefaultsChange }>({
     effect: 'destroy',
     needs: onCluster('alterConfigs'),
+    audited: ({ change }) => ({ subject: ['topicDefault', Object.keys({ ...change.settings, ...change.configText })] }),
   }),
   quotas: internalCall<NoFields, { quotas: readonly Quota[] }>({ effect: 'read', needs: onCluster('describeConfigs') }),
   alterQuota: internalCall<{ change: QuotaChange; validateOnly: boolean }>({
     effect: 'change',
     needs: onCluster('alterConfigs'),
+    audited: ({ change }) => ({ subject: ownerOfQuota(change.client) }),
   }),
   /**
    * Sent before each response to charge the request's processing time to the client's quota. The reply says how long the

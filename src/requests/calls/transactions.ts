@@ -109,6 +109,10 @@ export const transactionCalls = {
   markTransaction: internalCall<Marking, { parts: PartitionOutcomes }>({
     effect: 'change',
     needs: onCluster('alter'),
+    audited: (r, { topicName }) => ({
+      subject: ['topic', r.places.map(({ topic }) => topicName(topic))],
+      action: r.commit ? 'commit' : 'abort',
+    }),
     large: (r) => r.places.length > FEW_PARTITIONS,
   }),
   /** Lists the active producers of partitions. */

@@ -45,6 +45,10 @@ export const undoCalls = {
     needsMetadata: true,
     // The handler checks the rights that each entry needs.
     needs: loginOnly,
+    audited: (r, { reply }) => ({
+      subject: ['undo', r.id ?? []],
+      outcome: reply?.entries[0] && { command: `${reply.entries[0].action} ${reply.entries[0].subject}` },
+    }),
     large: (r) => r.action === 'list' && r.id === undefined,
     request: {
       /** With `offer`, the client of 0.6.0 gets an id for its next command, or none if the cluster keeps nothing. */

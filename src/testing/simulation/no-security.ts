@@ -24,6 +24,7 @@ export const NO_SECURITY: ConnectionSecurity = {
   topic: () => undefined,
   revoked: () => null,
   audit: () => {},
+  auditCall: () => {},
 };
 
 export type UserShares = Readonly<Record<string, number>>;

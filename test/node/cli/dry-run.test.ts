@@ -289,7 +289,12 @@ test.serial('a dry run needs the rights of the real run, and is not audited', as
     ['DELETE /acls?user=viewer&action=describe&type=topic&name=*'],
   ];
   const state = () =>
-    Promise.all([access.auditLog(), admin.queues.messages.counts('kept'), admin.listTopics(), admin.repeats.list()]);
+    Promise.all([
+      access.auditLog().then((entries) => entries.findLast(({ operation }) => operation !== 'login')),
+      admin.queues.messages.counts('kept'),
+      admin.listTopics(),
+      admin.repeats.list(),
+    ]);
   const before = await state();
   for (const [route, body] of requests) {
     const dryRun = (user: string) =>

@@ -212,6 +212,7 @@ test('signatures and plugins authenticate, and passwords from other machines nee
   });
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
   const logins = new Logins({
+    auditLog: { append() {} },
     ...resolve({}),
     logger,
     passwords,

@@ -154,6 +154,7 @@ function loginWith(t: ExecutionContext, plugin: Authenticator, more = {}) {
   const secret = { key: 'secret', json: '"s"', version: 1 };
   const policy = new Policy({ enabled: true, superusers: [], userShare: 1, now: Date.now }, 1, [secret]);
   const logins = new Logins({
+    auditLog: { append() {} },
     settings,
     logger: quiet,
     passwords: new Passwords(),

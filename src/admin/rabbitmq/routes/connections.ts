@@ -2,6 +2,7 @@
 import { CLUSTER } from '../../../model/access/access.ts';
 import type { ChannelDetails } from '../../../model/amqp/reports.ts';
 import { type AmqpConnection, amqpConnections, amqpConnectionsPage, disconnect } from '../../amqp-connections.ts';
+import { auditDisconnect } from '../../routes/clients.ts';
 import { missing } from '../errors.ts';
 import type { Management } from '../management.ts';
 import { isPlainPage, listed, pageOf, withColumns } from './lists.ts';
@@ -125,7 +126,7 @@ const ofUser = async (call: Call<':user'>): Promise<AmqpConnection[]> =>
 async function close({ broker, session }: Call, connections: readonly AmqpConnection[]): Promise<void> {
   if (connections.some(({ user = '' }) => !session.speaksFor(user))) session.require('alter', CLUSTER);
   await disconnect(broker, connections);
-  for (const connection of connections) session.audit('disconnectClient', 'client', nameOf(connection));
+  for (const connection of connections) auditDisconnect(session, nameOf(connection), connection);
 }
 
 export function connectionRoutes(router: Router): void {

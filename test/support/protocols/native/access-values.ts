@@ -58,7 +58,7 @@ export const accessRequests = {
   bans: message('bans', {}),
   alterBan: message('alterBan', { ban }),
   topicAccess: message('topicAccess', { name, mode }),
-  auditLog: message('auditLog', { limit: fc.integer({ min: 1, max: 1_000 }) }),
+  auditLog: message('auditLog', { limit: fc.integer({ min: 1, max: 1_000 }), search: name }),
   mqttSessions: message('mqttSessions', {
     state: fc.constantFrom(...SESSION_STATES),
     search: name,

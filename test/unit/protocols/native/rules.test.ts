@@ -1,7 +1,16 @@
 /** What follows from the record of a call: its audit entry, its retries and its wait for the metadata. */
 import test from 'ava';
 import fc from 'fast-check';
-import { effectOf, isAudited, needsMetadata, type Request, retryOf } from '../../../../src/requests/request.ts';
+import { NO_IMPACT } from '../../../../src/model/operations/impact.ts';
+import { auditEventOf } from '../../../../src/requests/audit-event.ts';
+import {
+  effectOf,
+  isAudited,
+  needsMetadata,
+  type Reply,
+  type Request,
+  retryOf,
+} from '../../../../src/requests/request.ts';
 import { anyRequest } from '../../../support/protocols/native/values.ts';
 
 const requests = Object.values(anyRequest).flatMap((values) =>
@@ -31,13 +40,13 @@ test('a starting node decides no destructive request without its metadata', (t) 
   );
 });
 
-test('destructive requests are audited, except where applications or the coordinator take over', (t) => {
+test('destructive requests are audited, except where the coordinator takes over', (t) => {
   const isEmpty = (request: Request): boolean => request.call === 'removeMessages' && request.positions.length === 0;
   const destroys = (request: Request): boolean =>
     effectOf(request) === 'destroy' && !isDryRun(request) && !isEmpty(request);
   t.deepEqual(
     callsOf((request) => destroys(request) && !isAudited(request)),
-    ['amqp', 'cancelScheduled', 'removeRepeat'],
+    ['amqp'],
   );
 });
 
@@ -47,4 +56,28 @@ test("the dry run of one action does not hide a connector's other changes from t
     [isAudited({ ...request, action: 'setAside' }), isAudited({ ...request, action: 'pause' })],
     [false, true],
   );
+});
+
+const NAMES = { now: 1_000, topicName: () => 'orders', partitionName: () => 'orders/0' };
+
+test('an audit entry names the cluster only if its request names nothing else, and has no topic ids', (t) => {
+  const namesNothing = (request: Request): boolean =>
+    /"(change":\{"kind":"(rebalance|throttle)"|(partitions|moves|changes)":\[\]|add":\[\],"remove":\[\]|(name|clientId|filter)":"")/.test(
+      JSON.stringify(request),
+    ) ||
+    (request.call === 'undo' && request.id === undefined);
+  for (const request of requests.filter(isAudited)) {
+    const { resource, details } = auditEventOf(request, null, NAMES);
+    // The generated names of AMQP's documents are no keys.
+    if (!namesNothing(request) && request.call !== 'amqp') t.not(resource.type, 'cluster', JSON.stringify(request));
+    t.notRegex(JSON.stringify(details), /"topics?":\[?\d/);
+  }
+});
+
+test("an audit entry's details begin with the impact of the reply", (t) => {
+  const effects = [2, 3].map((dropped) => ({ kind: 'group', name: 'billing', dropped, repeated: 0 }));
+  const impact = { ...NO_IMPACT, deleted: 7, effects, undo: { id: 'k3', until: 0 } };
+  const reply = { call: 'deleteGroup', group: 'billing', impact } as Reply;
+  const { details } = auditEventOf({ call: 'deleteGroup', group: 'billing', undo: true }, reply, NAMES);
+  t.is(JSON.stringify(details), '{"undo":"k3","deleted":7,"dropped":5,"group":"billing"}');
 });
