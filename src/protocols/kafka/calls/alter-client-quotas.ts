@@ -1,6 +1,6 @@
 /** AlterClientQuotas: sets and removes quotas of users and clients. */
-import { call, type RequestOf } from '../codec/call.ts';
-import { array, boolean, float64, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS, type RequestOf } from '../codec/call.ts';
+import { array, boolean, float64, int32, nullable, or, string } from '../codec/schema.ts';
 
 export const alterClientQuotas = call({
   key: 49,
@@ -17,8 +17,7 @@ export const alterClientQuotas = call({
   response: {
     throttleTimeMs: or(int32, 0),
     entries: array({
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
+      ...ERROR_FIELDS,
       entity: array({ entityType: string, entityName: nullable(string) }),
     }),
   },

@@ -1,6 +1,16 @@
 /** AlterConfigs: replaces all configs of a resource; omitted configs revert to their defaults. */
-import { call } from '../codec/call.ts';
-import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, boolean, int8, int32, nullable, or, string } from '../codec/schema.ts';
+
+/** IncrementalAlterConfigs has the same response. */
+export const alteredConfigs = {
+  throttleTimeMs: or(int32, 0),
+  responses: array({
+    ...ERROR_FIELDS,
+    resourceType: int8,
+    resourceName: string,
+  }),
+};
 
 export const alterConfigs = call({
   key: 33,
@@ -15,13 +25,5 @@ export const alterConfigs = call({
     }),
     validateOnly: boolean,
   },
-  response: {
-    throttleTimeMs: or(int32, 0),
-    responses: array({
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
-      resourceType: int8,
-      resourceName: string,
-    }),
-  },
+  response: alteredConfigs,
 });

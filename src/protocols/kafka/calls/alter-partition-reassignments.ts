@@ -1,5 +1,5 @@
 /** AlterPartitionReassignments: starts or cancels replica reassignments. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, ERROR_FIELDS, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import { array, arrayOf, boolean, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
 
 export const alterPartitionReassignments = call({
@@ -18,8 +18,7 @@ export const alterPartitionReassignments = call({
   response: {
     throttleTimeMs: or(int32, 0),
     allowReplicationFactorChange: since(1, boolean, true),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     responses: array({
       name: string,
       partitions: array({ partitionIndex: int32, errorCode: int16, errorMessage: nullable(message) }),

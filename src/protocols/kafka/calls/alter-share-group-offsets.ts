@@ -1,6 +1,6 @@
 /** AlterShareGroupOffsets: moves the start offsets of an empty share group (KIP-932). */
-import { call } from '../codec/call.ts';
-import { array, int16, int32, int64, message, nullable, or, string, uuid } from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, int32, int64, or, string, uuid } from '../codec/schema.ts';
 
 export const alterShareGroupOffsets = call({
   key: 91,
@@ -13,12 +13,11 @@ export const alterShareGroupOffsets = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     responses: array({
       topicName: string,
       topicId: uuid,
-      partitions: array({ partitionIndex: int32, errorCode: int16, errorMessage: or(nullable(message), null) }),
+      partitions: array({ partitionIndex: int32, ...ERROR_FIELDS }),
     }),
   },
 });

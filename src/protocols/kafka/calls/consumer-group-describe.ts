@@ -1,20 +1,6 @@
 /** ConsumerGroupDescribe: consumer groups with their members (KIP-848). */
-import { call, NO_OPERATIONS, type ResponseOf } from '../codec/call.ts';
-import {
-  array,
-  arrayOf,
-  boolean,
-  int8,
-  int16,
-  int32,
-  message,
-  nullable,
-  or,
-  since,
-  string,
-  struct,
-  uuid,
-} from '../codec/schema.ts';
+import { call, ERROR_FIELDS, NO_OPERATIONS, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int8, int32, nullable, or, since, string, struct, uuid } from '../codec/schema.ts';
 
 /** ShareGroupDescribe has the same structure. */
 export const describedAssignment = struct({
@@ -33,8 +19,7 @@ export const consumerGroupDescribe = call({
   response: {
     throttleTimeMs: or(int32, 0),
     groups: array({
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
+      ...ERROR_FIELDS,
       groupId: string,
       groupState: string,
       groupEpoch: int32,

@@ -1,6 +1,20 @@
 /** ConsumerGroupHeartbeat: maintains group membership and delivers assignments (KIP-848). */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
-import { array, arrayOf, int16, int32, message, nullable, or, since, string, struct, uuid } from '../codec/schema.ts';
+import { call, ERROR_FIELDS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, int32, nullable, or, since, string, struct, uuid } from '../codec/schema.ts';
+
+/** ShareGroupHeartbeat has the same response. */
+export const heartbeatResponse = {
+  throttleTimeMs: or(int32, 0),
+  ...ERROR_FIELDS,
+  memberId: nullable(string),
+  memberEpoch: int32,
+  heartbeatIntervalMs: int32,
+  assignment: nullable(
+    struct({
+      topicPartitions: array({ topicId: uuid, partitions: arrayOf(int32) }),
+    }),
+  ),
+};
 
 export const consumerGroupHeartbeat = call({
   key: 68,
@@ -19,19 +33,7 @@ export const consumerGroupHeartbeat = call({
     serverAssignor: nullable(string),
     topicPartitions: nullable(array({ topicId: uuid, partitions: arrayOf(int32) })),
   },
-  response: {
-    throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
-    memberId: nullable(string),
-    memberEpoch: int32,
-    heartbeatIntervalMs: int32,
-    assignment: nullable(
-      struct({
-        topicPartitions: array({ topicId: uuid, partitions: arrayOf(int32) }),
-      }),
-    ),
-  },
+  response: heartbeatResponse,
 });
 export type ConsumerGroupHeartbeatRequest = RequestOf<typeof consumerGroupHeartbeat>;
 export type ConsumerGroupHeartbeatResponse = ResponseOf<typeof consumerGroupHeartbeat>;

@@ -1,6 +1,6 @@
 /** CreatePartitions: adds partitions to topics. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
-import { array, arrayOf, boolean, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int32, nullable, or, string } from '../codec/schema.ts';
 
 export const createPartitions = call({
   key: 37,
@@ -18,7 +18,7 @@ export const createPartitions = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    results: array({ name: string, errorCode: int16, errorMessage: or(nullable(message), null) }),
+    results: array({ name: string, ...ERROR_FIELDS }),
   },
 });
 export type CreatePartitionsRequest = RequestOf<typeof createPartitions>;

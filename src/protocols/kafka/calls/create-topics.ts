@@ -1,5 +1,5 @@
 /** CreateTopics: creates topics, or only validates the request. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, ERROR_FIELDS, type RequestOf, type ResponseOf } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -7,7 +7,6 @@ import {
   int8,
   int16,
   int32,
-  message,
   nullable,
   or,
   since,
@@ -37,8 +36,7 @@ export const createTopics = call({
     topics: array({
       name: string,
       topicId: since(7, uuid),
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
+      ...ERROR_FIELDS,
       numPartitions: since(5, int32, -1),
       replicationFactor: since(5, int16, -1),
       configs: since(

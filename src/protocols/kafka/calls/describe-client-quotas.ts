@@ -1,6 +1,6 @@
 /** DescribeClientQuotas: quotas of users and clients. */
-import { call, type RequestOf } from '../codec/call.ts';
-import { array, boolean, float64, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS, type RequestOf } from '../codec/call.ts';
+import { array, boolean, float64, int8, int32, nullable, or, string } from '../codec/schema.ts';
 
 export const describeClientQuotas = call({
   key: 48,
@@ -13,8 +13,7 @@ export const describeClientQuotas = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     entries: nullable(
       array({
         entity: array({ entityType: string, entityName: nullable(string) }),

@@ -1,6 +1,6 @@
 /** DescribeCluster: the brokers of the cluster. */
-import { call, NO_OPERATIONS } from '../codec/call.ts';
-import { array, boolean, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS, NO_OPERATIONS } from '../codec/call.ts';
+import { array, boolean, int8, int32, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeCluster = call({
   key: 60,
@@ -14,8 +14,7 @@ export const describeCluster = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     endpointType: since(1, int8, 1),
     clusterId: string,
     controllerId: int32,

@@ -1,6 +1,6 @@
 /** DescribeConfigs: settings of topics, nodes and groups, and where each comes from. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
-import { array, arrayOf, boolean, int8, int16, int32, message, nullable, or, since, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { array, arrayOf, boolean, int8, int32, nullable, or, since, string } from '../codec/schema.ts';
 
 export const describeConfigs = call({
   key: 32,
@@ -19,8 +19,7 @@ export const describeConfigs = call({
   response: {
     throttleTimeMs: or(int32, 0),
     results: array({
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
+      ...ERROR_FIELDS,
       resourceType: int8,
       resourceName: string,
       configs: array({

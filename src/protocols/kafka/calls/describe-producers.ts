@@ -1,6 +1,6 @@
 /** DescribeProducers: lists the active producers of partitions. */
-import { call } from '../codec/call.ts';
-import { array, arrayOf, int16, int32, int64, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, arrayOf, int32, int64, or, string } from '../codec/schema.ts';
 
 export const describeProducers = call({
   key: 61,
@@ -16,8 +16,7 @@ export const describeProducers = call({
       name: string,
       partitions: array({
         partitionIndex: int32,
-        errorCode: int16,
-        errorMessage: or(nullable(message), null),
+        ...ERROR_FIELDS,
         activeProducers: array({
           producerId: int64,
           producerEpoch: int32,

@@ -1,6 +1,6 @@
 /** DescribeShareGroupOffsets: the start offsets and lag of share groups (KIP-932). */
-import { call } from '../codec/call.ts';
-import { array, arrayOf, int16, int32, int64, message, nullable, or, since, string, uuid } from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, arrayOf, int32, int64, nullable, or, since, string, uuid } from '../codec/schema.ts';
 
 export const describeShareGroupOffsets = call({
   key: 90,
@@ -22,12 +22,10 @@ export const describeShareGroupOffsets = call({
           startOffset: int64,
           leaderEpoch: int32,
           lag: since(1, int64),
-          errorCode: int16,
-          errorMessage: or(nullable(message), null),
+          ...ERROR_FIELDS,
         }),
       }),
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
+      ...ERROR_FIELDS,
     }),
   },
 });

@@ -1,5 +1,5 @@
 /** DescribeUserScramCredentials: lists the SCRAM mechanisms configured for users. */
-import { call } from '../codec/call.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
 import { array, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
 
 export const describeUserScramCredentials = call({
@@ -10,8 +10,7 @@ export const describeUserScramCredentials = call({
   request: { users: nullable(array({ name: string })) },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     results: array({
       user: string,
       errorCode: int16,

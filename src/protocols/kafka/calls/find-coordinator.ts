@@ -1,19 +1,6 @@
 /** FindCoordinator: locates the coordinator of a group or transactional id. */
-import { call } from '../codec/call.ts';
-import {
-  array,
-  arrayOf,
-  int8,
-  int16,
-  int32,
-  message,
-  nullable,
-  or,
-  range,
-  since,
-  string,
-  until,
-} from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, arrayOf, int8, int16, int32, message, nullable, range, since, string, until } from '../codec/schema.ts';
 
 export const findCoordinator = call({
   key: 10,
@@ -39,8 +26,7 @@ export const findCoordinator = call({
         nodeId: int32,
         host: string,
         port: int32,
-        errorCode: int16,
-        errorMessage: or(nullable(message), null),
+        ...ERROR_FIELDS,
       }),
       [],
     ),

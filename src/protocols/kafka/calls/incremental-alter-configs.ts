@@ -1,6 +1,7 @@
 /** IncrementalAlterConfigs: single settings set, deleted, appended to or subtracted from. */
 import { call, type RequestOf } from '../codec/call.ts';
-import { array, boolean, int8, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { array, boolean, int8, nullable, string } from '../codec/schema.ts';
+import { alteredConfigs } from './alter-configs.ts';
 
 export const incrementalAlterConfigs = call({
   key: 44,
@@ -15,14 +16,6 @@ export const incrementalAlterConfigs = call({
     }),
     validateOnly: boolean,
   },
-  response: {
-    throttleTimeMs: or(int32, 0),
-    responses: array({
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
-      resourceType: int8,
-      resourceName: string,
-    }),
-  },
+  response: alteredConfigs,
 });
 export type IncrementalAlterConfigsRequest = RequestOf<typeof incrementalAlterConfigs>;

@@ -1,6 +1,6 @@
 /** ListPartitionReassignments: lists the reassignments in progress. */
-import { call } from '../codec/call.ts';
-import { array, arrayOf, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, arrayOf, int32, nullable, or, string } from '../codec/schema.ts';
 
 export const listPartitionReassignments = call({
   key: 46,
@@ -13,8 +13,7 @@ export const listPartitionReassignments = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     topics: array({
       name: string,
       partitions: array({

@@ -1,14 +1,12 @@
 /** ShareAcknowledge: acknowledges records (KIP-932). */
-import { call } from '../codec/call.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
 import {
   array,
   arrayOf,
   boolean,
   int8,
-  int16,
   int32,
   int64,
-  message,
   nullable,
   or,
   since,
@@ -37,15 +35,13 @@ export const shareAcknowledge = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     acquisitionLockTimeoutMs: since(2, int32),
     responses: array({
       topicId: uuid,
       partitions: array({
         partitionIndex: int32,
-        errorCode: int16,
-        errorMessage: or(nullable(message), null),
+        ...ERROR_FIELDS,
         currentLeader: or(struct({ leaderId: int32, leaderEpoch: int32 }), { leaderId: -1, leaderEpoch: -1 }),
       }),
     }),

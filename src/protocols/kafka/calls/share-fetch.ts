@@ -1,5 +1,5 @@
 /** ShareFetch: acknowledges and acquires records (KIP-932). */
-import { call } from '../codec/call.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
 import {
   array,
   arrayOf,
@@ -45,15 +45,13 @@ export const shareFetch = call({
   },
   response: {
     throttleTimeMs: or(int32, 0),
-    errorCode: int16,
-    errorMessage: or(nullable(message), null),
+    ...ERROR_FIELDS,
     acquisitionLockTimeoutMs: int32,
     responses: array({
       topicId: uuid,
       partitions: array({
         partitionIndex: int32,
-        errorCode: int16,
-        errorMessage: or(nullable(message), null),
+        ...ERROR_FIELDS,
         acknowledgeErrorCode: int16,
         acknowledgeErrorMessage: or(nullable(message), null),
         currentLeader: or(struct({ leaderId: int32, leaderEpoch: int32 }), { leaderId: -1, leaderEpoch: -1 }),

@@ -1,6 +1,6 @@
 /** ShareGroupDescribe: share groups with their members (KIP-932). */
-import { call } from '../codec/call.ts';
-import { array, arrayOf, boolean, int16, int32, message, nullable, or, string } from '../codec/schema.ts';
+import { call, ERROR_FIELDS } from '../codec/call.ts';
+import { array, arrayOf, boolean, int32, nullable, or, string } from '../codec/schema.ts';
 import { describedAssignment } from './consumer-group-describe.ts';
 
 export const shareGroupDescribe = call({
@@ -12,8 +12,7 @@ export const shareGroupDescribe = call({
   response: {
     throttleTimeMs: or(int32, 0),
     groups: array({
-      errorCode: int16,
-      errorMessage: or(nullable(message), null),
+      ...ERROR_FIELDS,
       groupId: string,
       groupState: string,
       groupEpoch: int32,

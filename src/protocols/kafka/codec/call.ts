@@ -1,5 +1,5 @@
 /** Defines a Kafka API: its key, name, version range, and request and response schemas. */
-import { struct } from './schema.ts';
+import { int16, message, nullable, or, struct } from './schema.ts';
 import { isIn } from './struct.ts';
 import type { Codec, Member, Members, ReadOf, WriteOf } from './types.ts';
 
@@ -8,6 +8,9 @@ export const NEVER: number = Number.POSITIVE_INFINITY;
 
 /** Value of an authorized-operations field that the client did not request. */
 export const NO_OPERATIONS = -2_147_483_648;
+
+/** An error code and its message, as most responses and their entries have them. */
+export const ERROR_FIELDS = { errorCode: int16, errorMessage: or(nullable(message), null) };
 
 /** The request or the response of an API. */
 export interface Message<R, W> {
