@@ -1,6 +1,7 @@
 /**
  * Detects duplicates in a request. A response has one entry per key, so handlers reject all entries of a repeated key.
  */
+import { groupBy } from '../../base/collections.ts';
 
 /** Returns the keys that occur more than once. */
 export function findDuplicates<K>(keys: Iterable<K>): ReadonlySet<K> {
@@ -12,11 +13,5 @@ export function findDuplicates<K>(keys: Iterable<K>): ReadonlySet<K> {
 
 /** Keeps the first item for each key, preserving order. */
 export function uniqueBy<T>(all: readonly T[], keyOf: (one: T) => unknown): readonly T[] {
-  const seen = new Set<unknown>();
-  return all.filter((one) => {
-    const key = keyOf(one);
-    const isFirst = !seen.has(key);
-    seen.add(key);
-    return isFirst;
-  });
+  return [...groupBy(all, keyOf).values()].map(([first]) => first);
 }

@@ -1,5 +1,5 @@
 /** DeleteRecords: advances the log start offset of partitions. */
-import { call, type RequestOf, type ResponseOf } from '../codec/call.ts';
+import { call, type RequestOf } from '../codec/call.ts';
 import { array, int16, int32, int64, or, string } from '../codec/schema.ts';
 
 export const deleteRecords = call({
@@ -23,4 +23,3 @@ export const deleteRecords = call({
   },
 });
 export type DeleteRecordsRequest = RequestOf<typeof deleteRecords>;
-export type DeleteRecordsResponse = ResponseOf<typeof deleteRecords>;

@@ -8,6 +8,7 @@ import type { RequestOf } from '../../../requests/request.ts';
 import { resourceTypes } from '../broker-constants.ts';
 import { alterConfigs } from '../calls/alter-configs.ts';
 import { type IncrementalAlterConfigsRequest, incrementalAlterConfigs } from '../calls/incremental-alter-configs.ts';
+import type { ResponseOf } from '../codec/call.ts';
 import { splitList } from '../config/config-values.ts';
 import { type ConfigEntry, configNames, configValue, type ParsedSettings, settingsOf } from '../config/configs.ts';
 import {
@@ -51,12 +52,7 @@ interface Change {
   /** The new values, or the reason why the change is invalid. */
   readonly given: Result<readonly ConfigEntry[]>;
 }
-interface ResponseEntry {
-  readonly resourceType: number;
-  readonly resourceName: string;
-  readonly errorCode: number;
-  readonly errorMessage: string | null;
-}
+type ResponseEntry = ResponseOf<typeof alterConfigs>['responses'][number];
 
 export const serveAlterConfigs = service(alterConfigs, function* ({ resources, validateOnly }, peer) {
   const changes = resources.map(({ resourceType, resourceName, configs }) => {
@@ -189,15 +185,11 @@ const ALTERABLE: readonly number[] = Object.values(resourceTypes);
 function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
   const { resourceType, resourceName, given } = change;
   const refused = ({ code, message }: Fault): ResponseEntry => response(change, controllerErrorOf(code), message);
-  if (!ALTERABLE.includes(resourceType))
-    return response(change, errors.INVALID_REQUEST, 'resource type must be topic, group, broker or broker logger');
+  const invalid = (message: string): ResponseEntry => response(change, errors.INVALID_REQUEST, message);
+  if (!ALTERABLE.includes(resourceType)) return invalid('resource type must be topic, group, broker or broker logger');
   if (!given.ok) return refused(given.fault);
   if (resourceType === resourceTypes.topic && resourceName === '')
-    return response(
-      change,
-      errors.INVALID_REQUEST,
-      'topic name must not be empty; set topic defaults on the broker resource',
-    );
+    return invalid('topic name must not be empty; set topic defaults on the broker resource');
   if (resourceType === resourceTypes.topic) {
     const parsed = settingsOf(given.value);
     return parsed.ok ? { call: 'alterTopic', name: resourceName, ...parsed.value } : refused(parsed.fault);
@@ -220,7 +212,7 @@ function plan(change: Change, { broker }: Peer): ValidChange | ResponseEntry {
       : refused(throttle.fault);
   }
   const error = checkGroup(resourceName);
-  if (error !== null) return response(change, errors.INVALID_REQUEST, error.message);
+  if (error !== null) return invalid(error.message);
   const altered = groupChangeOf(given.value, broker.groupBounds);
   if (!altered.ok) return refused(altered.fault);
   const share = shareChangeOf(resourceName, given.value);
@@ -284,10 +276,6 @@ function* finish(one: ValidChange, validateOnly: boolean): HandlerSteps<Result<u
   return yield* ask<'changeCluster'>({ call: 'changeCluster', change: { kind: 'throttle', ...one.throttle } });
 }
 
-function response(
-  { resourceType, resourceName }: Change,
-  errorCode: number,
-  errorMessage: string | null,
-): ResponseEntry {
+function response({ resourceType, resourceName }: Change, errorCode: number, errorMessage: string | null) {
   return { resourceType, resourceName, errorCode, errorMessage };
 }

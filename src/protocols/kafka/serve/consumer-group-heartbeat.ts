@@ -37,12 +37,14 @@ export const serveConsumerGroupHeartbeat = service(consumerGroupHeartbeat, funct
   const reply = yield* ask<'heartbeat'>(heartbeat.value);
   if (!reply.ok) return refused(reply.fault);
   const { member, epoch, heartbeatMs, assignment } = reply.value;
+  const { ids } = peer.topics;
+  const topicPartitions = assignment?.map(({ topic, partitions }) => ({ topicId: ids.uuidOf(topic), partitions }));
   return {
     errorCode: errors.NONE,
     memberId: member,
     memberEpoch: epoch,
     heartbeatIntervalMs: heartbeatMs,
-    assignment: assignment === undefined ? null : { topicPartitions: toTopicPartitions(assignment, peer) },
+    assignment: topicPartitions === undefined ? null : { topicPartitions },
   };
 });
 
@@ -54,16 +56,13 @@ function toHeartbeat(request: RequestEntry, peer: Peer): Result<RequestOf<'heart
   const assignor = request.serverAssignor === 'uniform' ? 'sticky' : request.serverAssignor;
   if (assignor !== null && assignor !== 'sticky' && assignor !== 'range')
     return { ok: false, fault: fault('UNKNOWN_ASSIGNOR', `ServerAssignor must be uniform or range, got ${assignor}`) };
-  const heartbeat = {
+  const value: RequestOf<'heartbeat'> = {
     call: 'heartbeat',
     group,
     member,
     epoch,
     waitMs: 0,
     ...instanceField(request.instanceId),
-  } as const;
-  const value: RequestOf<'heartbeat'> = {
-    ...heartbeat,
     ...(request.rebalanceTimeoutMs < 0 ? {} : { rebalanceMs: bounded(request.rebalanceTimeoutMs) }),
     ...(rackId === null ? {} : { rack: rackId }),
     ...(topics === null ? {} : { topics }),
@@ -104,13 +103,6 @@ function toPartitions(held: NonNullable<RequestEntry['topicPartitions']>, { topi
     const known = partitions.filter((index) => index >= 0) as PartitionIndex[];
     return topic === undefined ? [] : [{ topic, partitions: known }];
   });
-}
-
-function toTopicPartitions(
-  assignment: readonly GroupPartitions[],
-  { topics }: Peer,
-): NonNullable<ConsumerGroupHeartbeatResponse['assignment']>['topicPartitions'] {
-  return assignment.map(({ topic, partitions }) => ({ topicId: topics.ids.uuidOf(topic), partitions }));
 }
 
 function refused(cause: Fault): ConsumerGroupHeartbeatResponse {

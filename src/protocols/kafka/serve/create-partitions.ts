@@ -47,18 +47,10 @@ export const serveCreatePartitions = service(createPartitions, function* (reques
 function validate({ name, count, assignments }: RequestEntry, topic: Result<Topic>, { broker }: Peer): ResponseEntry {
   if (!topic.ok) return fromFault(name, topic.fault);
   const had = topic.value.partitions.length;
-  if (count <= had)
-    return refused(
-      name,
-      errors.INVALID_PARTITIONS,
-      `${name} has ${had} partitions; the new count must be higher, got ${count}`,
-    );
+  const invalid = (message: string): ResponseEntry => refused(name, errors.INVALID_PARTITIONS, message);
+  if (count <= had) return invalid(`${name} has ${had} partitions; the new count must be higher, got ${count}`);
   if (count > PARTITIONS_PER_TOPIC_MAX)
-    return refused(
-      name,
-      errors.INVALID_PARTITIONS,
-      `partition count must be 1 to ${PARTITIONS_PER_TOPIC_MAX}, got ${count}`,
-    );
+    return invalid(`partition count must be 1 to ${PARTITIONS_PER_TOPIC_MAX}, got ${count}`);
   const { replicas, removing } = placementOf(broker, topic.value, 0);
   const error =
     assignments !== null && assignments.length !== count - had

@@ -21,16 +21,9 @@ type RequestEntry = CreateTopicsRequest['topics'][number];
 type ResponseEntry = CreateTopicsResponse['topics'][number];
 
 /** Carries a Kafka error code that is more specific than any internal fault. */
-class Rejection {
-  readonly code: number;
-  readonly message: string;
-  constructor(code: number, message: string) {
-    this.code = code;
-    this.message = message;
-  }
-}
-const rejection = (name: ErrorName, message: string): Rejection => new Rejection(errors[name], message);
-const fromFault = (cause: Fault): Rejection => new Rejection(creationErrorOf(cause), cause.message);
+type Rejection = { readonly code: number; readonly message: string };
+const rejection = (name: ErrorName, message: string): Rejection => ({ code: errors[name], message });
+const fromFault = (cause: Fault): Rejection => ({ code: creationErrorOf(cause), message: cause.message });
 
 export const serveCreateTopics = service(createTopics, function* ({ topics: requested, validateOnly }, peer) {
   const duplicates = findDuplicates(requested.map(({ name }) => name));
@@ -41,7 +34,7 @@ export const serveCreateTopics = service(createTopics, function* ({ topics: requ
     const planned = duplicates.has(one.name)
       ? rejection('INVALID_REQUEST', 'duplicate topic in the request')
       : plan(one, peer);
-    if (planned instanceof Rejection) responses.set(one.name, refused(one.name, planned));
+    if ('code' in planned) responses.set(one.name, refused(one.name, planned));
     else requests.push({ ...planned, validateOnly });
   }
   const defaults = yield* askDefaults(peer.broker);
@@ -62,7 +55,7 @@ function plan(requested: RequestEntry, { broker }: Peer): RequestOf<'createTopic
   const named = checkName('topic', name);
   if (!named.ok) return fromFault(named.fault);
   const count = assignments.length > 0 ? assigned(requested, broker) : counted(requested, broker);
-  if (count instanceof Rejection) return count;
+  if (typeof count === 'object') return count;
   const empty = configs.find(({ value }) => value === null);
   if (empty !== undefined) return rejection('INVALID_CONFIG', `${empty.name} must not be null`);
   const parsed = settingsOf(configs);

@@ -74,16 +74,13 @@ function* describeTopics(
   requested: readonly RequestEntry[],
   defaults: Result<Defaults>,
 ): HandlerSteps<ReadonlyMap<RequestEntry, Described>> {
-  const described = new Map<RequestEntry, Described>();
+  const describe = (topic: Result<Topic>, name: string): Described =>
+    topic.ok
+      ? known(defaults, (inForce) => [...showConfigs(topic.value, inForce), ...showLink(topic.value)])
+      : refused(errorOfNamed(topic.fault, name), topic.fault.message);
   const names = requested.map(({ resourceName }) => resourceName);
-  for (const [one, topic] of zip(requested, yield* lookUpReadable(names, false)))
-    described.set(
-      one,
-      topic.ok
-        ? known(defaults, (inForce) => [...showConfigs(topic.value, inForce), ...showLink(topic.value)])
-        : refused(errorOfNamed(topic.fault, one.resourceName), topic.fault.message),
-    );
-  return described;
+  const found = zip(requested, yield* lookUpReadable(names, false));
+  return new Map(found.map(([one, topic]) => [one, describe(topic, one.resourceName)]));
 }
 
 /** Not a topic's own config, so that tools which copy those leave it out. */

@@ -7,7 +7,7 @@ import { CLUSTER } from '../../../model/access/access.ts';
 import { ok, type Result } from '../../../model/faults.ts';
 import { NO_NODE } from '../../../model/metadata/replicas.ts';
 import type { Topic } from '../../../model/topics/topic.ts';
-import { errorFields } from '../acls.ts';
+import { errorFields, NO_ERROR } from '../acls.ts';
 import { electLeaders } from '../calls/elect-leaders.ts';
 import { controllerErrorOf, errors } from '../faults.ts';
 import { ask } from '../handler-steps.ts';
@@ -50,10 +50,7 @@ export const serveElectLeaders = service(
       });
       for (const { entry, topic } of needed) {
         const after = check(broker, electionType, changed.ok ? topic : changed, entry.partitionId);
-        Object.assign(
-          entry,
-          after.errorCode === errors.ELECTION_NOT_NEEDED ? { errorCode: errors.NONE, errorMessage: null } : after,
-        );
+        Object.assign(entry, after.errorCode === errors.ELECTION_NOT_NEEDED ? NO_ERROR : after);
       }
     }
 
