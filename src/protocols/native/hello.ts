@@ -3,69 +3,58 @@
  */
 
 import { CLIENT_ID_CHARS_MAX } from '../../model/limits.ts';
-import { type NodeRoute, nodeRoutes } from '../../requests/calls/cluster.ts';
-import { anyString, integer, list, natural, oneOf, optional, struct, text } from '../../requests/shapes/shape.ts';
+import { nodeRoutes } from '../../requests/calls/cluster.ts';
+import {
+  anyString,
+  integer,
+  list,
+  natural,
+  oneOf,
+  optional,
+  structOf,
+  type TypeOf,
+  text,
+} from '../../requests/shapes/shape.ts';
 
 export const HELLO_KIND = 0;
 
-export interface Hello {
+export const hello = structOf({
   /** Protocol versions that the client supports. */
-  readonly versions: readonly number[];
-  /** Client id, shown in logs and group descriptions. May be empty. */
-  readonly client: string;
-  /** Requested features. The response lists those that are enabled. */
-  readonly features: readonly string[];
-}
-export interface HelloAnswer {
-  /** The negotiated protocol version. */
-  readonly version: number;
-  /** Version of the node's software. */
-  readonly software: string;
-  readonly node: number;
-  readonly cluster: string;
-  /** Node start time in Unix ms. A change tells the client that in-memory topics were reset. */
-  readonly startedAt?: number;
-  /** Sent instead of `startedAt` by a cluster node, whose restart resets no topic. */
-  readonly nodes?: readonly NodeRoute[];
-  readonly features: readonly string[];
-  /** Absent if authentication is off; `optional` if a certificate has identified the client. */
-  readonly login?: 'required' | 'optional';
-  readonly limits: {
-    /** Maximum request frame size. */
-    readonly frameBytes: number;
-    /** The node stops reading from the connection at this many outstanding requests. */
-    readonly requestsInFlight: number;
-    readonly fetchSessions: number;
-    readonly fetchBytes: number;
-    readonly waitMs: number;
-    /** A connection with no traffic and no pending request is closed after this time. */
-    readonly idleMs: number;
-  };
-}
-
-export const hello = struct<Hello>({
   versions: list(integer(0, 255), 16),
+  /** Client id, shown in logs and group descriptions. May be empty. */
   client: text(0, CLIENT_ID_CHARS_MAX),
+  /** Requested features. The response lists those that are enabled. */
   features: list(text(1, 64), 64),
 });
-export const helloAnswer = struct<HelloAnswer>({
+export type Hello = TypeOf<typeof hello>;
+
+export const helloAnswer = structOf({
+  /** The negotiated protocol version. */
   version: integer(0, 255),
+  /** Version of the node's software. */
   software: anyString,
   node: natural(),
   cluster: anyString,
+  /** Node start time in Unix ms. A change tells the client that in-memory topics were reset. */
   startedAt: optional(natural()),
+  /** Sent instead of `startedAt` by a cluster node, whose restart resets no topic. */
   nodes: optional(nodeRoutes),
   features: list(anyString, 1_024),
+  /** Absent if authentication is off; `optional` if a certificate has identified the client. */
   login: optional(oneOf('required', 'optional')),
-  limits: struct<HelloAnswer['limits']>({
+  limits: structOf({
+    /** Maximum request frame size. */
     frameBytes: natural(),
+    /** The node stops reading from the connection at this many outstanding requests. */
     requestsInFlight: natural(),
     fetchSessions: natural(),
     fetchBytes: natural(),
     waitMs: natural(),
+    /** A connection with no traffic and no pending request is closed after this time. */
     idleMs: natural(),
   }),
 });
+export type HelloAnswer = TypeOf<typeof helloAnswer>;
 
 /** A feature: a stopping node ends with SHUTTING_DOWN under correlation id 0, and has not started any unanswered request. */
 export const STOP_NOTICE = 'stopNotice';
