@@ -19,13 +19,11 @@ export interface CommandContext {
 
 export interface GlobalOptions {
   readonly server: string;
+  readonly servers: string[];
   readonly json: boolean;
 }
 
-export function globalsOf(
-  command: Command,
-  { console }: CommandContext,
-): GlobalOptions & { readonly servers: string[] } {
+export function globalsOf(command: Command, { console }: CommandContext): GlobalOptions {
   const given = optionsOf(command, console.environment);
   const server = given.server ?? (console.environment.CALLBOARD_SERVER || DEFAULT_SERVER);
   return { server, servers: parseServers(server), json: given.json === true };

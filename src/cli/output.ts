@@ -98,23 +98,17 @@ export function table(rows: readonly Row[]): string {
 /** A status line that a terminal redraws every 200 ms. Any other stream gets a line every `reportMs`, if given. */
 export class Progress {
   readonly #stream: Console['errors'];
-  readonly #text: () => string;
   readonly #timer: NodeJS.Timeout | undefined;
 
   constructor(stream: Console['errors'], text: () => string, reportMs?: number) {
     this.#stream = stream;
-    this.#text = text;
-    if (stream.isTTY) this.#timer = setInterval(() => this.#show(), 200);
+    if (stream.isTTY) this.#timer = setInterval(() => stream.write(`\r${text()}\x1b[K`), 200);
     else if (reportMs !== undefined) this.#timer = setInterval(() => stream.write(`${text()}\n`), reportMs);
   }
 
   end(): void {
     clearInterval(this.#timer);
     if (this.#stream.isTTY) this.#stream.write('\r\x1b[K');
-  }
-
-  #show(): void {
-    this.#stream.write(`\r${this.#text()}\x1b[K`);
   }
 }
 

@@ -44,9 +44,7 @@ export function benchCommand(context: CommandContext): Command {
     .option('--linger-ms <number>', 'how long a batch waits for more messages', '0')
     .addOption(new Option('--acks <level>', 'acknowledgement to wait for').choices(['all', 'leader']).default('all'))
     .option('--no-consume', 'only produce');
-  return withTimeout(withTopicOptions(self)).action((options: BenchOptions, invoked: Command) =>
-    bench(context, invoked, options),
-  );
+  return withTimeout(withTopicOptions(self)).action((options: BenchOptions) => bench(context, self, options));
 }
 
 function workloadOf({

@@ -209,18 +209,13 @@ function recover(context: CommandContext): Command {
     .option('--data <folder>', 'the data folder of a stopped node, if the cluster cannot elect a controller')
     .option('--yes', 'recover; without this, only state what may be lost')
     .option('--dry-run', 'only state what may be lost, even with --yes');
-  return withTimeout(self).action(
-    (
-      { group, data, ...flags }: { group?: string; data?: string; yes?: boolean; dryRun?: boolean },
-      invoked: Command,
-    ) => {
-      const yes = flags.yes === true && !flags.dryRun;
-      if (group !== undefined && data === undefined)
-        return recoverGroups(invoked, context, group === 'all' ? null : parseCount(group, 1, 'group id'), yes);
-      if (data !== undefined && group === undefined) return recoverQuorum(invoked, context, data, yes);
-      throw usage('give either --group or --data');
-    },
-  );
+  return withTimeout(self).action(({ group, data }: { group?: string; data?: string }) => {
+    const yes = self.opts().yes === true && !self.opts().dryRun;
+    if (group !== undefined && data === undefined)
+      return recoverGroups(self, context, group === 'all' ? null : parseCount(group, 1, 'group id'), yes);
+    if (data !== undefined && group === undefined) return recoverQuorum(self, context, data, yes);
+    throw usage('give either --group or --data');
+  });
 }
 
 function recoverGroups(

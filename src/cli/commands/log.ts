@@ -39,20 +39,15 @@ async function verify(context: CommandContext, folder: string, json: boolean): P
   const lines = new Lines(context.console.output);
   let shown = '';
   const progress = new Progress(context.console.errors, () => shown);
-  let summary: VerifySummary;
-  try {
-    summary = await verifyFolder({
-      folder: diskFolder(folder),
-      crc32c,
-      signal: context.signal,
-      report: (finding) => void lines.add(printable(json ? JSON.stringify(finding) : findingLine(finding))),
-      progress: (done, total) => {
-        shown = `${bar(done, total)} of ${total} bytes`;
-      },
-    });
-  } finally {
-    progress.end();
-  }
+  const summary = await verifyFolder({
+    folder: diskFolder(folder),
+    crc32c,
+    signal: context.signal,
+    report: (finding) => void lines.add(printable(json ? JSON.stringify(finding) : findingLine(finding))),
+    progress: (done, total) => {
+      shown = `${bar(done, total)} of ${total} bytes`;
+    },
+  }).finally(() => progress.end());
   lines.add(json ? JSON.stringify({ kind: 'summary', ...summary }) : summaryText(summary));
   await lines.end();
   if (summary.damage > 0) context.setExitCode(EXIT.damaged);

@@ -20,17 +20,15 @@ function move(context: CommandContext): Command {
     .arguments('<topic> <partition>')
     .option('--to <nodes>', 'comma-separated node ids; the first is the preferred leader')
     .option('--cancel', 'cancel the move in progress');
-  return withWait(self).action(
-    (topic: string, index: string, options: { to?: string; cancel?: boolean }, invoked: Command) => {
-      if ((options.to === undefined) === (options.cancel === undefined)) throw usage('give either --to or --cancel');
-      const partition = parseCount(index, 0, 'partition');
-      const replicas = options.to?.split(',').map((node) => parseCount(node, 0, 'node id')) ?? null;
-      return runOperation(invoked, context, {
-        start: (admin, limits) => admin.movePartition(topic, partition, replicas, limits),
-        ...untilMoved(topic, partition),
-      });
-    },
-  );
+  return withWait(self).action((topic: string, index: string, options: { to?: string; cancel?: boolean }) => {
+    if ((options.to === undefined) === (options.cancel === undefined)) throw usage('give either --to or --cancel');
+    const partition = parseCount(index, 0, 'partition');
+    const replicas = options.to?.split(',').map((node) => parseCount(node, 0, 'node id')) ?? null;
+    return runOperation(self, context, {
+      start: (admin, limits) => admin.movePartition(topic, partition, replicas, limits),
+      ...untilMoved(topic, partition),
+    });
+  });
 }
 
 function transfer(context: CommandContext): Command {
@@ -39,10 +37,10 @@ function transfer(context: CommandContext): Command {
   ])
     .arguments('<topic> <partition>')
     .requiredOption('--to <node>', 'node id');
-  return withWait(self).action((topic: string, index: string, options: { to: string }, invoked: Command) => {
+  return withWait(self).action((topic: string, index: string, options: { to: string }) => {
     const partition = parseCount(index, 0, 'partition');
     const node = parseCount(options.to, 0, 'node id');
-    return runOperation(invoked, context, {
+    return runOperation(self, context, {
       start: (admin, limits) => admin.transferLeader(topic, partition, node, limits),
       ...untilMoved(topic, partition),
     });

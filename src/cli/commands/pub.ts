@@ -72,23 +72,15 @@ export function pubCommand(context: CommandContext): Command {
       'how long an id counts (default: 5min); without --dedup-id, the id is the message-id header',
     )
     .option('--timeout <duration>', 'how long to retry each message, including while the node is unreachable', '120s');
-  return withDueOptions(self).action(
-    (topic: string, messages: readonly string[], options: PubOptions, invoked: Command) =>
-      publish(context, invoked, topic, messages, options),
-  );
+  return withDueOptions(self).action((topic: string, messages: string[]) => publish(context, self, topic, messages));
 }
 
 function choice(flags: string, description: string, choices: readonly string[]): Option {
   return new Option(flags, description).choices(choices);
 }
 
-async function publish(
-  context: CommandContext,
-  invoked: Command,
-  topic: string,
-  messages: readonly string[],
-  options: PubOptions,
-): Promise<void> {
+async function publish(context: CommandContext, invoked: Command, topic: string, messages: string[]): Promise<void> {
+  const options = invoked.opts<PubOptions>();
   const { console } = context;
   const { json } = globalsOf(invoked, context);
   const { acks, acked, compression, skipInvalid = false, raw = false } = options;

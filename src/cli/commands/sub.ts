@@ -64,17 +64,11 @@ export function subCommand(context: CommandContext): Command {
       'after',
       `${POSITION_RULES}\n  -5                  the last 5 messages of each partition\n${FORMAT_HELP}`,
     )
-    .action((topics: readonly string[], options: SubOptions, invoked: Command) =>
-      subscribe(context, invoked, topics, options),
-    );
+    .action((topics: string[], _options: unknown, invoked: Command) => subscribe(context, invoked, topics));
 }
 
-async function subscribe(
-  context: CommandContext,
-  invoked: Command,
-  names: readonly string[],
-  options: SubOptions,
-): Promise<void> {
+async function subscribe(context: CommandContext, invoked: Command, names: readonly string[]): Promise<void> {
+  const options = invoked.opts<SubOptions>();
   const { exitAtEnd = false } = options;
   const isTerminal = context.console.output.isTTY === true;
   const from = parseStartPosition(
