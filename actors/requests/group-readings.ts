@@ -1,4 +1,6 @@
 /** Measures the lag of many groups for monitoring. Unlike `describeGroup`, it asks the queue coordinators only once. */
+
+import { appendTo } from '../../src/base/collections.ts';
 import { componentsOf } from '../../src/model/components/components.ts';
 import type { GroupSummary } from '../../src/model/groups/group.ts';
 import { lagByTopic } from '../../src/requests/group-lag.ts';
@@ -33,8 +35,7 @@ export class GroupReadings {
     else
       listPopQueues(this.#context, undefined, (queues) => {
         for (const { queue, start } of queues.ok ? queues.value : []) {
-          const popped = { topic: queue.topic, partition: queue.partition, start };
-          if (this.#popped.get(queue.name)?.push(popped) === undefined) this.#popped.set(queue.name, [popped]);
+          appendTo(this.#popped, queue.name, { topic: queue.topic, partition: queue.partition, start });
         }
         this.#measureFrom(0, done);
       });

@@ -88,16 +88,9 @@ function factsOf({ metadata, plugins }: RequestContext, name: string): TopicFact
   const { names, intercepts } = plugins?.hooks() ?? NO_HOOKS;
   const undoable = (topic?.shortened ?? []).flatMap(({ undo }) => {
     const entry = undoEntry(metadata.documents, undo);
-    return entry
-      ? {
-          id: undo,
-          action: entry.action,
-          subject: entry.subject,
-          at: entry.at,
-          messages: entry.messages,
-          bytes: entry.bytes,
-        }
-      : [];
+    if (!entry) return [];
+    const { action, subject, at, messages, bytes } = entry;
+    return { id: undo, action, subject, at, messages, bytes };
   });
   return (
     topic && {

@@ -1,5 +1,6 @@
 /** The admin server's access to its node. Nothing here checks rights. */
 
+import type { WorkerProcess } from '../../runtime/processes/worker-process.ts';
 import type { Client } from '../client/client.ts';
 import { CallboardError } from '../client/errors.ts';
 import type { Message } from '../client/message.ts';
@@ -13,12 +14,7 @@ import type { ControlRequest, ReplyOf } from '../requests/request.ts';
 import type { SchemaCall, SchemaCallResult } from '../schemas/functions.ts';
 import type { Settings } from '../settings/settings.ts';
 
-export interface SchemaProcess {
-  send(request: SchemaCall): void;
-  kill(reason: string): void;
-  /** Resolves with the reason. */
-  readonly ended: Promise<string>;
-}
+export type SchemaProcess = WorkerProcess<SchemaCall>;
 
 /** What the node provides. */
 export interface AdminHost {

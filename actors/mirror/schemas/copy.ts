@@ -98,22 +98,19 @@ export class SchemaCopy {
 
   /** Compares every version and level, and changes nothing. */
   *differences(): Task<string[]> {
-    const all = yield* this.#host.map(
-      yield* this.#subjects(),
-      (subject) => this.#read(subject, true),
-      SUBJECTS_AT_ONCE,
-    );
+    const all = yield* this.#readAll();
     return all.flatMap((found) => this.#differences(found));
   }
 
   /** Refuses if an id has different schemas on the two sides, so that copied records would be decoded wrongly. */
   *checkIds(): Task {
-    const all = yield* this.#host.map(
-      yield* this.#subjects(),
-      (subject) => this.#read(subject, true),
-      SUBJECTS_AT_ONCE,
-    );
+    const all = yield* this.#readAll();
     for (const { subject, schemas } of all) for (const [id, schema] of schemas) this.#hasSchema(subject, id, schema);
+  }
+
+  *#readAll(): Task<Found[]> {
+    const subjects = yield* this.#subjects();
+    return yield* this.#host.map(subjects, (subject) => this.#read(subject, true), SUBJECTS_AT_ONCE);
   }
 
   #differences(found: Found): readonly string[] {

@@ -1,5 +1,6 @@
 /** Reads the source's schema registry through Confluent's REST API. */
 
+import { tryParseJson } from '../../../src/base/json.ts';
 import { quoteShort } from '../../../src/base/text.ts';
 import {
   COMPATIBILITY_LEVELS,
@@ -96,16 +97,8 @@ export class SourceRegistry {
     if (status === 404) return null;
     if (status !== 200)
       throw sourceError(`cannot read the schema registry at ${url}: ${status ? `status ${status}` : text}`);
-    const value = parseOrNull(text);
+    const value = tryParseJson(text) ?? null;
     if (isValid(value)) return value;
     throw sourceError(`the schema registry at ${url} sent an unexpected response to ${quoteShort(path)}`);
-  }
-}
-
-function parseOrNull(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return null;
   }
 }

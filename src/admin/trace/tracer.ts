@@ -20,6 +20,7 @@ import {
   type TracedMessage,
   type Whereabouts,
 } from '../../model/queues/trace.ts';
+import type { ReplicaTrace } from '../../model/queues/trace-text.ts';
 import { DEAD_LETTER, headerNumber, headerText } from '../../records/properties.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import type { Api } from '../api.ts';
@@ -33,13 +34,6 @@ type Place = Pick<Message, 'topic' | 'partition' | 'offset' | 'timestamp'>;
 export interface RecipientTrace extends Recipient, Whereabouts {
   /** The dead letter or the retry that the state is about. */
   readonly copy?: Place;
-}
-
-export interface ReplicaTrace {
-  readonly node: number;
-  readonly leader: boolean;
-  /** Whether the replica's log has the record. Null if the replica is out of sync, and has not reported it. */
-  readonly stored: boolean | null;
 }
 
 /** With more groups than this, only those that the latest sample has seen on the topic are described. */

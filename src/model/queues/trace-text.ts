@@ -36,15 +36,14 @@ export function detailsOf(
     .join('; ');
 }
 
-export function replicaText({
-  node,
-  leader,
-  stored,
-}: {
-  node: number;
-  leader: boolean;
-  stored: boolean | null;
-}): string {
+export interface ReplicaTrace {
+  readonly node: number;
+  readonly leader: boolean;
+  /** Whether the replica's log has the record. Null if the replica is out of sync, and has not reported it. */
+  readonly stored: boolean | null;
+}
+
+export function replicaText({ node, leader, stored }: ReplicaTrace): string {
   const note = stored === null ? 'unknown: down or behind' : !stored ? 'not yet' : leader && 'leader';
   return note ? `node ${node} (${note})` : `node ${node}`;
 }
