@@ -12,26 +12,15 @@ import { Groups } from '../core/group/groups.ts';
 import { partitionOf, topicOf } from '../core/group/partition-sets.ts';
 import { decodeGroupRecord } from '../core/group/record.ts';
 import { HeapBudget } from '../model/budgets/heap-account.ts';
-import {
-  FIRST_SCHEDULER_PARTITION,
-  GROUP_PARTITIONS,
-  id,
-  type PartitionId,
-  SCHEDULER_PARTITIONS,
-  type TopicId,
-} from '../model/ids.ts';
+import { id, type PartitionId, type TopicId } from '../model/ids.ts';
 import type { Documents } from '../model/metadata/documents.ts';
 import type { Dependent } from '../model/operations/dependents.ts';
 import { resultsTopicOf } from '../model/queues/job.ts';
 import { hasOutcomeName } from '../model/queues/kept-jobs.ts';
-import {
-  FIRST_QUEUE_PARTITION,
-  type IndexedQueueRef,
-  QUEUE_PARTITIONS,
-  RELOCATION_LOG,
-} from '../model/queues/queue.ts';
+import { type IndexedQueueRef, RELOCATION_LOG } from '../model/queues/queue.ts';
 import { isInternal, type Topic } from '../model/topics/topic.ts';
 import type { BackedUpLog, Manifest } from './manifest.ts';
+import { isGroupLog, isQueueLog, isSchedulerLog } from './state-logs.ts';
 import type { Target } from './target.ts';
 import { bytesOf, committingProducers } from './topic-copy.ts';
 import { documentsIn, readMetadata, readState, topicsOf } from './verify.ts';
@@ -94,11 +83,9 @@ export class Contents {
     const contents = new Contents(manifest, metadata);
     const committing = await committingProducers(target, manifest);
     for (const log of manifest.logs) {
-      const isIn = (first: number, count: number): boolean => log.log >= first && log.log < first + count;
-      if (isIn(1, GROUP_PARTITIONS)) contents.#addGroups(await readState(target, log), committing);
-      else if (isIn(FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS)) contents.#addQueues(await readState(target, log));
-      else if (isIn(FIRST_SCHEDULER_PARTITION, SCHEDULER_PARTITIONS))
-        contents.#addSchedule(await readState(target, log));
+      if (isGroupLog(log.log)) contents.#addGroups(await readState(target, log), committing);
+      else if (isQueueLog(log.log)) contents.#addQueues(await readState(target, log));
+      else if (isSchedulerLog(log.log)) contents.#addSchedule(await readState(target, log));
     }
     return contents;
   }

@@ -30,12 +30,17 @@ export interface Run {
 }
 
 /** Every request of a backup or restore can be repeated. */
-export async function call<R extends Request>(run: Run, request: R): Promise<ReplyOf<R['call']>> {
+export function call<R extends Request>(run: Run, request: R): Promise<ReplyOf<R['call']>> {
   const { client, timeoutMs, signal } = run;
-  const deadline = performance.now() + timeoutMs;
+  return retrying(run, () => client.call(request, run.awaitsTransfers ? { signal } : { timeoutMs, signal }));
+}
+
+/** Repeats an attempt that fails with a retryable error, until the run's timeout has passed. */
+export async function retrying<T>(run: Run, attempt: () => Promise<T>): Promise<T> {
+  const deadline = performance.now() + run.timeoutMs;
   for (;;) {
     try {
-      return await client.call(request, run.awaitsTransfers ? { signal } : { timeoutMs, signal });
+      return await attempt();
     } catch (error) {
       if (!(error instanceof CallboardError && error.retryable) || performance.now() >= deadline) throw error;
     }

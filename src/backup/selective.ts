@@ -1,14 +1,14 @@
 /** What the restores into a running cluster share, with and without consumers. */
 
 import { CallboardError } from '../client/index.ts';
-import { id } from '../model/ids.ts';
+import { id, type PartitionIndex } from '../model/ids.ts';
 import type { Dependent } from '../model/operations/dependents.ts';
 import type { Effect, Impact } from '../model/operations/impact.ts';
 import type { Topic } from '../model/topics/topic.ts';
 import type { Contents } from './contents.ts';
 import type { Cluster } from './repeats.ts';
 import { withoutRetention } from './restore.ts';
-import { call, pause, type Run } from './run.ts';
+import { call, type Run, retrying } from './run.ts';
 import type { TopicCopy } from './topic-copy.ts';
 
 export interface TopicChoice {
@@ -67,16 +67,11 @@ export function checkRetention({ cluster, choice }: Restore, unchanged: readonly
 }
 
 /** One offset for each partition of one of the cluster's topics. */
-export async function offsetsOf(run: Run, { id: topic, partitions }: Topic, at: 'begin' | 'end'): Promise<number[]> {
-  const deadline = performance.now() + run.timeoutMs;
-  for (;;) {
-    const { parts } = await call(run, {
-      call: 'offsets',
-      parts: partitions.map((_, index) => ({ topic, partition: id(index), at })),
+export const offsetsOf = (run: Run, { id: topic, partitions }: Topic, at: 'begin' | 'end'): Promise<number[]> =>
+  retrying(run, async () => {
+    const asked = partitions.map((_, index) => ({ topic, partition: id<PartitionIndex>(index), at }));
+    return (await call(run, { call: 'offsets', parts: asked })).parts.map((part) => {
+      if ('fault' in part) throw CallboardError.from(part.fault);
+      return part.offset;
     });
-    const [fault] = parts.flatMap((part) => ('fault' in part ? part.fault : []));
-    if (fault === undefined) return parts.flatMap((part) => ('offset' in part ? part.offset : []));
-    if (!fault.retryable || performance.now() >= deadline) throw CallboardError.from(fault);
-    await pause(run);
-  }
-}
+  });

@@ -8,7 +8,14 @@ import { crc32c } from '../client/checksum.ts';
 import type { QueueRecord } from '../core/delivery/queue-state.ts';
 import type { CommittedEntry, GroupRecord } from '../core/group/record.ts';
 import type { TransactionRecord } from '../core/transaction/record.ts';
-import { FIRST_TRANSACTION_PARTITION, GROUP_PARTITIONS, id, TRANSACTION_PARTITIONS } from '../model/ids.ts';
+import {
+  FIRST_SCHEDULER_PARTITION,
+  FIRST_TRANSACTION_PARTITION,
+  GROUP_PARTITIONS,
+  id,
+  SCHEDULER_PARTITIONS,
+  TRANSACTION_PARTITIONS,
+} from '../model/ids.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../model/queues/queue.ts';
 import { readNextOffset, stampBatch } from '../records/batch.ts';
 import { BackupDamaged } from './manifest.ts';
@@ -20,6 +27,12 @@ import { BackupDamaged } from './manifest.ts';
 export const STATE_BEGIN = 1_000_000_000;
 
 const codec: StateCodec = { encode: encodeValue, decode: decodeValue, crc32c };
+
+const among = (first: number, count: number) => (log: number) => log >= first && log < first + count;
+export const isGroupLog = among(1, GROUP_PARTITIONS);
+export const isTransactionLog = among(FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS);
+export const isQueueLog = among(FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS);
+export const isSchedulerLog = among(FIRST_SCHEDULER_PARTITION, SCHEDULER_PARTITIONS);
 
 /** Collects the records that rebuild a log's state: its last snapshot and all that follows. */
 export class StateRecords {
@@ -66,10 +79,9 @@ export function restoredState(log: number, records: readonly unknown[], now: num
 }
 
 function adapt(log: number, record: unknown, now: number): unknown[] {
-  const isIn = (first: number, count: number): boolean => log >= first && log < first + count;
-  if (isIn(1, GROUP_PARTITIONS)) return adaptGroup(record as GroupRecord, now);
-  if (isIn(FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS)) return [adaptTransaction(record as TransactionRecord)];
-  return [isIn(FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS) ? adaptQueue(record as QueueRecord) : record];
+  if (isGroupLog(log)) return adaptGroup(record as GroupRecord, now);
+  if (isTransactionLog(log)) return [adaptTransaction(record as TransactionRecord)];
+  return [isQueueLog(log) ? adaptQueue(record as QueueRecord) : record];
 }
 
 /**

@@ -385,11 +385,8 @@ function restore(context: CommandContext): Command {
           throw new CommandError(EXIT.interrupted, 'interrupted', 'Repeat the command to finish the restore.');
         }
       });
-      const [done, planned] = [
-        withNotes(`Restored ${what}`, result.notes),
-        withNotes(`Would restore ${what}`, result.notes),
-      ];
-      printOutcome(context, self, { result, done, planned, impact });
+      const text = (verb: string): string => withNotes(`${verb} ${what}`, result.notes);
+      printOutcome(context, self, { result, done: text('Restored'), planned: text('Would restore'), impact });
     });
 }
 
