@@ -8,15 +8,25 @@
  * hidden and the kept topics, and continues with them.
  */
 
+import { groupBy } from '../../src/base/collections.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
+import { groupOfPlugin } from '../../src/model/components/components.ts';
 import { groupRefusal } from '../../src/model/components/ownership.ts';
+import { pluginOfGroup } from '../../src/model/components/plugins.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
+import type { Documents } from '../../src/model/metadata/documents.ts';
 import { restoreLink } from '../../src/model/mirror/link.ts';
 import { type Adoption, adoptionOf } from '../../src/model/mirror/state.ts';
-import { hiddenNameOf, type RestoredOffsets, type RestoredState } from '../../src/model/operations/restored-topics.ts';
+import {
+  hiddenNameOf,
+  queueReplacementRefusal,
+  type RestoredDocument,
+  type RestoredOffsets,
+  type RestoredState,
+} from '../../src/model/operations/restored-topics.ts';
 import { newUndoId } from '../../src/model/operations/undo.ts';
-import { QUEUE_DOCUMENTS } from '../../src/model/queues/named-queue.ts';
+import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/queues/named-queue.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Task } from '../messaging/task.ts';
 import { freshUuid } from '../uuid.ts';
@@ -24,7 +34,7 @@ import { type ConsumersStep, MIRRORS_HOME } from './contract.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from './host.ts';
 import { askCoordinator } from './manager/groups.ts';
 import { Entries } from './state/entries.ts';
-import { Plan } from './state/plan.ts';
+import { isNamed, Plan } from './state/plan.ts';
 import { Side } from './state/side.ts';
 import { Survey, type Unit } from './state/survey.ts';
 import { abandonAdoption, markInUse, storeAdoption, suspendLogs, writeMerged } from './state/suspension.ts';
@@ -88,11 +98,24 @@ export class Restores {
     yield* storeAdoption(host, adoption, null);
   }
 
+  /** Only a stopped component goes back in topics that are in use. */
+  *#checkStopped(group: string): Task {
+    const host = this.#host;
+    if (group !== groupOfPlugin(pluginOfGroup(group)))
+      throw refusal(`group ${group} is not that of a plugin or connector`, 'Move it with "callboard group reset".');
+    const running = groupRefusal(host.metadata.documents, group, 'INVALID_REQUEST');
+    if (running !== null) throw new MirrorError(running);
+    const reply = yield* attempt(askCoordinator(host, coordinatorOf(group), { call: 'inspectGroup', group }));
+    if (reply instanceof MirrorError) {
+      if (reply.fault.code !== 'UNKNOWN_GROUP') throw reply;
+    } else if (reply.call === 'inspectGroup' && reply.report.members.length > 0)
+      throw new MirrorError(fault('GROUP_NOT_EMPTY', `group ${group} has members, so a restore cannot move it`));
+  }
+
   *#storeOffsets(backup: string, { group, offsets: all, rewinds }: RestoredOffsets): Task {
     const host = this.#host;
     const link = restoreLink(backup);
-    const running = rewinds ? groupRefusal(host.metadata.documents, group, 'INVALID_REQUEST') : null;
-    if (running !== null) throw new MirrorError(running);
+    if (rewinds) yield* this.#checkStopped(group);
     if (!rewinds && all.some(({ topic }) => host.metadata.topic(topic)?.mirror?.id !== link.id))
       throw new MirrorError(
         fault('UNAVAILABLE', `the offsets of group ${group} are not of a topic that is being restored`),
@@ -130,6 +153,7 @@ export class Restores {
 
   *#install(mirror: string, state: RestoredState, filled: Topic[], staged: Topic | undefined): Task<string[]> {
     const host = this.#host;
+    for (const { plugin } of state.pluginStates) yield* this.#checkStopped(groupOfPlugin(plugin));
     const staying = state.staying.flatMap(({ local, topic, partitions }) => {
       const live = host.metadata.topic(local);
       return live ? { ...live, origin: { topic, partitions, firstIds: [], followed: [] } } : [];
@@ -160,10 +184,25 @@ export class Restores {
         units.length > 0 ? yield* Side.own(host, new Map(adoption.ends)) : Side.source(host, [], undefined, []);
       const plan = new Plan(host, theirs, yield* Survey.of(own), [], false);
       plan.restore(units);
+      this.#checkReplaced(plan);
       const wider = { ...adoption, logs: [...new Set([...adoption.logs, ...plan.logs])] };
       if (wider.logs.length === adoption.logs.length) return yield* this.#write(adoption, state, plan, source, own);
       yield* storeAdoption(host, adoption, wider);
       adoption = wider;
+    }
+  }
+
+  /** After a refusal, {@link endInterrupted} ends the suspension. */
+  #checkReplaced({ adopted, dropped }: Plan): void {
+    const { metadata } = this.#host;
+    const namesOf = ({ topics }: Unit): string[] =>
+      [...topics].flatMap((id) => metadata.topic(id)?.mirror?.restores?.name ?? metadata.topic(id)?.name ?? []);
+    const namesakes = groupBy([...adopted.values()].filter(isNamed), ({ name }) => name);
+    for (const own of dropped.values()) {
+      const restored = namesakes.get(own.name)?.flatMap(namesOf) ?? [];
+      const others = namesOf(own).filter((topic) => !restored.includes(topic));
+      const failure = queueReplacementRefusal(metadata.documents, own.name, others);
+      if (failure !== null) throw new MirrorError(failure);
     }
   }
 
@@ -175,7 +214,10 @@ export class Restores {
     const definitions = state.definitions.filter(
       ({ key }) => !plan.keepsQueue(key) || !documents.get(QUEUE_DOCUMENTS, key),
     );
-    yield* host.write(definitions, QUEUE_DOCUMENTS);
+    yield* host.write(
+      definitions.map((one) => keepingProtection(documents, one)),
+      QUEUE_DOCUMENTS,
+    );
     for (const { plugin, documents: restored } of state.pluginStates) {
       const namespace = `plugin-state/${plugin}` as const;
       const later = documents.list(namespace).filter(({ key }) => !restored.some((one) => one.key === key));
@@ -184,6 +226,13 @@ export class Restores {
     yield* storeAdoption(host, adoption, { ...adoption, isInstalled: true });
     return plan.notCopied.map((account) => `${account}, is missing here, so the broker does not act for it`);
   }
+}
+
+/** The protection of a queue ends only by a request that names it. */
+function keepingProtection(documents: Documents, { key, json }: RestoredDocument): RestoredDocument {
+  if (!definitionOf(documents, key).settings.protected) return { key, json };
+  const definition = JSON.parse(json);
+  return { key, json: JSON.stringify({ ...definition, settings: { ...definition?.settings, protected: true } }) };
 }
 
 function selector(state: RestoredState): (unit: Unit) => boolean {

@@ -3,6 +3,7 @@
 import type { Unnumbered } from '../../runtime/ask.ts';
 import { tryParseJson } from '../../src/base/json.ts';
 import type { RestoreStep } from '../../src/core/catalog/restore.ts';
+import { isTopic } from '../../src/core/catalog/restore-checks.ts';
 import { matchesTopic } from '../../src/model/components/plugins.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import { BATCH_BYTES_MAX } from '../../src/model/limits.ts';
@@ -19,19 +20,15 @@ import {
   SUCCEEDED,
 } from '../../src/model/operations/backup.ts';
 import { checkRange } from '../../src/records/batch-range.ts';
-import {
-  type BackupsReply,
-  type BackupsRequest,
-  CONSUMER_ACTIONS,
-  type LogId,
-  type RestoreNeeds,
-} from '../../src/requests/calls/backups.ts';
+import type { BackupsReply, BackupsRequest, LogId, RestoreNeeds } from '../../src/requests/calls/backups.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
+import { restoredOffsets, restoredQueue, restoredState } from '../../src/requests/shapes/restored-state.ts';
+import { ValidationContext } from '../../src/requests/shapes/shape.ts';
 import { ask, runTask, type Task } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
 import { catalogStep, type Done, type RequestContext, refuse, respondTo } from './request-context.ts';
-import { restoreConsumers } from './restore-consumers.ts';
+import { checkQueue, forward, inspect, restoreOffsets, type StepResult, takeNames } from './restore-consumers.ts';
 
 /** Below the time after which a client gives up its connection. */
 const WAIT_MS = 20_000;
@@ -148,22 +145,6 @@ function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax:
   );
 }
 
-function recordsOf({ bytes }: RequestOf<'restore'>): Result<unknown[]> {
-  const records = tryParseJson(new TextDecoder().decode(bytes));
-  return Array.isArray(records) ? ok(records) : failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
-}
-
-function stepOf(asked: RequestOf<'restore'>): Result<RestoreStep> {
-  const { action, id, needs } = asked;
-  if (action === 'check' || action === 'begin')
-    return needs ? ok({ action: 'begin', id, keyIds: needs.keyIds }) : failed('INVALID_REQUEST', 'needs is missing');
-  if (action === 'beginState') return ok({ action, id });
-  const records = recordsOf(asked);
-  if (!records.ok) return records;
-  const isWhole = action === 'load' || action === 'finish';
-  return ok({ action: isWhole || action === 'finishTopic' ? action : 'beginTopic', id, records: records.value });
-}
-
 /** A topic that is restored under another name must not bring its records to an interceptor that has not seen them. */
 function checkInterceptors({ plugins }: RequestContext, record: unknown): Fault | null {
   const { topic, formerName } = Object(record);
@@ -182,34 +163,65 @@ function checkInterceptors({ plugins }: RequestContext, record: unknown): Fault 
   };
 }
 
-const isOfConsumers = ({ action }: RequestOf<'restore'>): boolean => CONSUMER_ACTIONS.some((one) => one === action);
-
 function* restore(context: RequestContext, asked: RequestOf<'restore'>): Handler {
   const { batchBytesMax = BATCH_BYTES_MAX, keyIds = [] } = context.facts;
   const refusal = asked.needs && checkNeeds(context, asked.needs, batchBytesMax);
   if (refusal) return { ok: false, fault: refusal };
-  if (isOfConsumers(asked) && asked.action !== 'beginState') {
-    const records = recordsOf(asked);
-    const served = records.ok ? yield* restoreConsumers(context, asked, records.value) : records;
-    return served.ok ? ok({ call: 'restore', startedAt: 0, batchBytesMax, notes: [], ...served.value }) : served;
+  const result = yield* restoreStep(context, asked);
+  if (!result.ok) return result;
+  const keys = asked.action === 'check' && { keyIds };
+  return ok({ call: 'restore', startedAt: 0, notes: [], batchBytesMax, ...keys, ...result.value });
+}
+
+function* restoreStep(context: RequestContext, { action, id, needs, bytes }: RequestOf<'restore'>): Task<StepResult> {
+  if (action === 'check' || action === 'begin')
+    return needs
+      ? yield* decide(context, { action: 'begin', id, keyIds: needs.keyIds }, action === 'check')
+      : failed('INVALID_REQUEST', 'needs is missing');
+  if (action === 'beginState') return yield* decide(context, { action, id });
+  const records = tryParseJson(new TextDecoder().decode(bytes));
+  if (!Array.isArray(records)) return failed('INVALID_REQUEST', 'the raw bytes must be a JSON array');
+  const validation = new ValidationContext(false);
+  switch (action) {
+    case 'load':
+    case 'finish':
+    case 'finishTopic':
+      return yield* decide(context, { action, id, records });
+    case 'checkTopic':
+    case 'beginTopic': {
+      const bypass = checkInterceptors(context, records[0]);
+      if (bypass !== null) return { ok: false, fault: bypass };
+      return yield* decide(context, { action: 'beginTopic', id, records }, action === 'checkTopic');
+    }
+    case 'inspect':
+    case 'takeName': {
+      const topics = records.map((record) => Object(record).topic);
+      if (!topics.every(isTopic)) return failed('INVALID_REQUEST', 'the raw bytes must be records of topics');
+      return action === 'inspect' ? inspect(context, id, topics) : yield* takeNames(context, id, topics);
+    }
+    case 'checkQueue': {
+      const queue = restoredQueue.read(records[0], validation);
+      return queue ? yield* checkQueue(context, queue) : { ok: false, fault: validation.fault() };
+    }
+    case 'checkOffsets':
+    case 'offsets': {
+      const groups = restoredOffsets.read(records, validation);
+      if (groups === undefined) return { ok: false, fault: validation.fault() };
+      return yield* restoreOffsets(context, id, groups, action === 'checkOffsets');
+    }
+    case 'adopt': {
+      const state = restoredState.read(records[0], validation);
+      return state ? yield* forward(context, id, { action, state }) : { ok: false, fault: validation.fault() };
+    }
   }
-  const step = stepOf(asked);
-  if (!step.ok) return step;
-  const bypass = step.value.action === 'beginTopic' ? checkInterceptors(context, step.value.records[0]) : null;
-  if (bypass !== null) return { ok: false, fault: bypass };
-  const validateOnly = asked.action === 'check' || asked.action === 'checkTopic';
-  const call = { type: 'restore', step: step.value, validateOnly } as const;
+}
+
+function* decide(context: RequestContext, step: RestoreStep, validateOnly = false): Task<StepResult> {
+  const call = { type: 'restore', step, validateOnly } as const;
   const result = yield* catalogStep<'restored'>(context, call, context.monotonic() + WAIT_MS);
   if (!result.ok) return result;
   const { startedAt, notes, into } = result.value;
-  return ok({
-    call: 'restore',
-    startedAt,
-    notes,
-    batchBytesMax,
-    ...(asked.action === 'check' && { keyIds }),
-    ...(into && { into }),
-  });
+  return ok({ startedAt, notes, ...(into && { into }) });
 }
 
 function* appendAt(context: RequestContext, asked: RequestOf<'appendAt'>): Handler {

@@ -1,20 +1,21 @@
 /** Serves the steps of `backup restore` that bring back consumers. */
 
-import { isTopic } from '../../src/core/catalog/restore-checks.ts';
-import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
+  queueReplacementRefusal,
   RESTORE_ACTION,
   RESTORED_FROM,
+  type RestoredOffsets,
+  type RestoredQueue,
   restoredFromText,
   standingOf,
 } from '../../src/model/operations/restored-topics.ts';
 import { type TopicUndo, undoEntries } from '../../src/model/operations/undo.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
-import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
-import { restoredOffsets, restoredState } from '../../src/requests/shapes/restored-state.ts';
-import { ValidationContext } from '../../src/requests/shapes/shape.ts';
+import type { Reply, ReplyOf } from '../../src/requests/request.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
-import { ask, type Task } from '../messaging/task.ts';
+import { ask, type Task, wait } from '../messaging/task.ts';
 import {
   type ConsumersStep,
   MIRRORS_HOME,
@@ -22,34 +23,73 @@ import {
   type MirrorsResponse,
   mirrorsAddress,
 } from '../mirror/contract.ts';
-import { RESPONSE_MS_MAX, type RequestContext } from './request-context.ts';
+import { askAll, nameOf } from './backup-cut.ts';
+import { queueCall } from './queues.ts';
+import { RESPONSE_MS_MAX, type RequestContext, resultOf } from './request-context.ts';
 import { TOPIC_KIND } from './undo/topics.ts';
 
-type Handler = Task<Result<Partial<ReplyOf<'restore'>>>>;
+export type StepResult = Result<Partial<ReplyOf<'restore'>>>;
+type Handler = Task<StepResult>;
 
-export function* restoreConsumers(
-  context: RequestContext,
-  { action, id }: RequestOf<'restore'>,
-  records: unknown[],
-): Handler {
-  if (action === 'offsets' || action === 'adopt') {
-    const validation = new ValidationContext(false);
-    const groups = action === 'offsets' ? restoredOffsets.read(records, validation) : undefined;
-    const state = action === 'adopt' ? restoredState.read(records[0], validation) : undefined;
-    if (groups) return yield* forward(context, id, { action: 'offsets', groups });
-    return state ? yield* forward(context, id, { action: 'adopt', state }) : { ok: false, fault: validation.fault() };
+/** `adopt` applies the same rule while the queues are suspended. */
+export function* checkQueue(context: RequestContext, { name, isIndexed, topics, isOptional }: RestoredQueue): Handler {
+  const { metadata } = context;
+  const reply = yield* wait<Reply | null>((resume) => queueCall(context, { call: 'listQueues', name }, resume));
+  const listed = resultOf<'listQueues'>(reply);
+  if (!listed.ok) return listed;
+  const topicName = (topic: TopicId) => metadata.topic(topic)?.name ?? [];
+  // A queue without an index has separate parts in each topic, so those in the other topics can stay.
+  const replaced = listed.value.queues.filter(
+    ({ queue }) => isIndexed || !('topic' in queue) || topics.some((topic) => topic === topicName(queue.topic)),
+  );
+  const consumed = replaced.flatMap(({ queue, bindings }) => ('topic' in queue ? queue.topic : bindings));
+  const others = consumed.flatMap(topicName).filter((topic) => !topics.includes(topic));
+  if (isOptional && others.length > 0) {
+    const note = `Queue ${name} is not restored, because it also consumes ${others[0]}. With --queues ${name}, it goes back in all its topics.`;
+    return ok({ notes: [note] });
   }
-  const topics: Topic[] = records.map((record) => Object(record).topic);
-  if (!topics.every(isTopic)) return failed('INVALID_REQUEST', 'the raw bytes must be records of topics');
-  return action === 'inspect' ? ok(inspect(context, id, topics)) : yield* takeNames(context, id, topics);
+  const refusal = replaced.length > 0 ? queueReplacementRefusal(metadata.documents, name, others) : null;
+  return refusal === null ? ok({}) : { ok: false, fault: refusal };
 }
 
-function* forward({ metadata, actor, monotonic }: RequestContext, backup: string, step: ConsumersStep): Handler {
+export function* restoreOffsets(
+  context: RequestContext,
+  backup: string,
+  all: readonly RestoredOffsets[],
+  validateOnly: boolean,
+): Handler {
+  for (const one of all) {
+    const refusal = one.rewinds ? yield* checkSkipped(context, one) : null;
+    if (refusal !== null) return { ok: false, fault: refusal };
+  }
+  // Without offsets, the step only checks that the groups can be moved.
+  const groups = validateOnly ? all.map((one) => ({ ...one, offsets: [] })) : all;
+  return yield* forward(context, backup, { action: 'offsets', groups });
+}
+
+/** A component's restored state lacks all that follows its offsets, so those records must still exist. */
+function* checkSkipped(context: RequestContext, { group, offsets }: RestoredOffsets): Task<Fault | null> {
+  const needed = offsets.flatMap(({ topic, partition, offset, begin = 0 }) => {
+    const log = context.metadata.topic(topic)?.partitions[partition];
+    return log === undefined || offset < 0 ? [] : { topic, log, from: Math.max(offset, begin) };
+  });
+  const begins = new Map<PartitionId, number>();
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  const unanswered = yield* askAll(context, needed, { type: 'find', at: 'begin' }, deadline, begins);
+  const deletedIn = ({ log, from }: (typeof needed)[number]): number => (begins.get(log) ?? 0) - from;
+  const short = needed.find((one) => deletedIn(one) > 0);
+  if (short === undefined) return unanswered;
+  return fault(
+    'INVALID_REQUEST',
+    `group ${group} would skip ${deletedIn(short)} offsets that were deleted from ${nameOf(context, short)} since the backup; choose a newer backup`,
+  );
+}
+
+export function* forward({ metadata, actor, monotonic }: RequestContext, backup: string, step: ConsumersStep): Handler {
   const response = yield* ask<MirrorsRequest, MirrorsResponse>(
     actor,
     leaderAddress(metadata, MIRRORS_HOME, mirrorsAddress),
     { type: 'restore', backup, step },
-
     monotonic() + RESPONSE_MS_MAX,
   );
   if (response.type === 'refused') return { ok: false, fault: response.fault };
@@ -66,7 +106,7 @@ function entryOf({ metadata }: RequestContext, backup: string, source: Topic): T
   return undefined;
 }
 
-function inspect(context: RequestContext, backup: string, topics: readonly Topic[]): Partial<ReplyOf<'restore'>> {
+export function inspect(context: RequestContext, backup: string, topics: readonly Topic[]): StepResult {
   const { metadata } = context;
   const standings = topics.map((source) =>
     entryOf(context, backup, source) ? 'pending' : standingOf(metadata.topic(source.name), source, backup),
@@ -76,10 +116,10 @@ function inspect(context: RequestContext, backup: string, topics: readonly Topic
     if (stored?.kept === undefined || stored.createdAt !== createdAt) return [];
     return `topic ${name}: the deleted topic is still kept, with what came after the backup; "callboard undo apply ${stored.kept}" is better than a restore, but after one it would add the records a second time`;
   });
-  return { standings, notes };
+  return ok({ standings, notes });
 }
 
-function* takeNames(context: RequestContext, backup: string, topics: readonly Topic[]): Handler {
+export function* takeNames(context: RequestContext, backup: string, topics: readonly Topic[]): Handler {
   for (const source of topics) {
     const entry = entryOf(context, backup, source);
     const applied = entry && (yield* TOPIC_KIND.apply(context, entry, false));

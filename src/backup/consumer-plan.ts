@@ -12,13 +12,13 @@ import type { Standing } from '../model/operations/backup.ts';
 import { type Dependent, droppedFor, foldDependents, handlesMessages } from '../model/operations/dependents.ts';
 import type { Impact } from '../model/operations/impact.ts';
 import { consumerText, countText, messagesText } from '../model/operations/impact-text.ts';
-import { existsText, restoredBefore } from '../model/operations/restored-topics.ts';
+import { existsText, groupOfState, type RestoredQueue, restoredBefore } from '../model/operations/restored-topics.ts';
 import { retryTopicOf } from '../model/queues/named-queue.ts';
 import { eraseWithinMsOf } from '../model/topics/erasure.ts';
 import { isCompacted, type Topic } from '../model/topics/topic.ts';
 import type { BackedUpQueue } from './contents.ts';
 import { type Consumer, keyOf, repeatsOf } from './repeats.ts';
-import { groupOfState, holdsChangesFor, planRewind, type Rewind, rewoundGroups } from './rewind.ts';
+import { holdsChangesFor, planRewind, type Rewind, rewoundGroups } from './rewind.ts';
 import { call } from './run.ts';
 import { checkRetention, namesOf, offsetsOf, type Restore, refusal, repeatedFor } from './selective.ts';
 
@@ -36,7 +36,6 @@ export class ConsumerPlan {
   readonly rewinds: Rewind[] = [];
   readonly notes: string[] = [];
   readonly #restore: Restore;
-  readonly #liveNames: ReadonlyMap<TopicId, string>;
   readonly #standings = new Map<TopicId, Standing>();
   readonly #rewound = new Set<string>();
   readonly #repeated: Dependent[] = [];
@@ -62,7 +61,6 @@ export class ConsumerPlan {
 
   private constructor(restore: Restore) {
     this.#restore = restore;
-    this.#liveNames = new Map(Array.from(restore.cluster.topics.values(), ({ id, name }) => [id, name]));
   }
 
   standingOf({ id }: Topic): Standing {
@@ -176,29 +174,21 @@ export class ConsumerPlan {
   // ---- queues
 
   async #decideQueue(queue: BackedUpQueue, isNamed: boolean): Promise<void> {
-    const { run } = this.#restore;
+    const { cluster, copy } = this.#restore;
     const { name, isIndexed } = queue;
     const topics = this.#topicsOf(queue);
     const isDone = topics.some((topic) => this.standingOf(topic) === 'pending');
     if (isNamed ? isDone : !topics.some(({ id }) => this.filled.has(id))) return;
-    const { queues: parts } = await call(run, { call: 'listQueues', name });
-    const rivals = parts.filter((part) => isIndexed || !('topic' in part.queue));
-    const consumed = new Set(rivals.flatMap((part) => ('topic' in part.queue ? part.queue.topic : part.bindings)));
     // Otherwise one redrive would make the queue start again in the restored topic, and repeat all that it had finished.
     const isOwnRetry = (topic: Topic): boolean =>
       topic.name === retryTopicOf(name) && this.stayingFor(topic) !== undefined;
     const replaced = namesOf(topics.filter((topic) => isNamed || this.filled.has(topic.id) || isOwnRetry(topic)));
-    const others = [...consumed].map((id) => this.#liveNames.get(id) ?? 'a topic that you may not describe');
-    const other = others.find((topic) => !replaced.includes(topic));
-    if (other !== undefined && isNamed)
-      throw refusal(
-        `queue ${name} now also consumes ${other}, and would lose those messages; unbind that topic or delete the queue first`,
-      );
-    if (other !== undefined)
-      this.#consequences.add(
-        `Queue ${name} is not restored, because it also consumes ${other}. With --queues ${name}, it goes back in all its topics.`,
-      );
-    else if (isNamed || isIndexed) await this.#restoreWhole(queue, topics);
+    const isWhole = isNamed || isIndexed;
+    const restored: RestoredQueue = { name, isIndexed, topics: replaced, isOptional: !isNamed };
+    const onlyAddsParts = !isWhole && cluster.queues.get(name) === 'partition';
+    const [obstacle] = onlyAddsParts ? [] : (await copy.step('checkQueue', [restored])).notes;
+    if (obstacle !== undefined) this.#consequences.add(obstacle);
+    else if (isWhole) await this.#restoreWhole(queue, topics);
     else this.queues.push(queue);
   }
 

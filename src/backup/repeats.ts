@@ -8,20 +8,20 @@
 import { onCode } from '../client/errors.ts';
 import { CallboardError } from '../client/index.ts';
 import { componentsOf, consumesTopic } from '../model/components/components.ts';
+import type { TopicId } from '../model/ids.ts';
 import { type Dependent, handlesMessages, NO_ANSWER } from '../model/operations/dependents.ts';
 import { consumerText } from '../model/operations/impact-text.ts';
-import { definitionOf } from '../model/queues/named-queue.ts';
+import { definitionOf, type QueueDefinition } from '../model/queues/named-queue.ts';
 import type { Topic } from '../model/topics/topic.ts';
-import type { RequestOf } from '../requests/request.ts';
 import type { Contents } from './contents.ts';
-import { call, pause, type Run } from './run.ts';
+import { call, type Run, retrying } from './run.ts';
 
 export interface Cluster {
   /** The backup was made of this cluster. */
   readonly isSource: boolean;
   readonly topics: ReadonlyMap<string, Topic>;
   readonly groups: ReadonlySet<string>;
-  readonly queues: ReadonlySet<string>;
+  readonly queues: ReadonlyMap<string, QueueDefinition['kind']>;
 }
 
 export const keyOf = ({ kind, name }: Pick<Dependent, 'kind' | 'name'>): string => `${kind}/${name}`;
@@ -61,7 +61,7 @@ export async function repeatsOf(
 
 /** The consumers that have read the backup's topic, and would read the restored one under this name. */
 async function repeatingConsumers(run: Run, backup: Contents, cluster: Cluster, source: Topic, name: string) {
-  const readers = await waitingFor(run, source.name, cluster.isSource ? { formerId: source.id } : {});
+  const readers = await waitingFor(run, source.name, cluster.isSource ? source.id : undefined);
   const former = formerConsumers(backup, cluster, source, readers);
   if (name !== source.name) {
     const keys = new Set(former.map(keyOf));
@@ -95,24 +95,20 @@ function formerConsumers(backup: Contents, cluster: Cluster, source: Topic, read
 }
 
 /** The consumers that would read a topic of this name. Null if the user may not describe the topic. */
-async function waitingFor(
-  run: Run,
-  name: string,
-  former: Pick<RequestOf<'dependents'>, 'formerId'> = {},
-): Promise<Consumer[] | null> {
-  const deadline = performance.now() + run.timeoutMs;
-  for (;;) {
-    const reply = await call(run, { call: 'dependents', of: 'topic', name, mayBeAbsent: true, ...former }).catch(
-      onCode('TOPIC_DENIED', null),
-    );
+const waitingFor = (run: Run, name: string, formerId?: TopicId): Promise<Consumer[] | null> =>
+  retrying(run, async () => {
+    const request = {
+      call: 'dependents',
+      of: 'topic',
+      name,
+      mayBeAbsent: true,
+      ...(formerId && { formerId }),
+    } as const;
+    const reply = await call(run, request).catch(onCode('TOPIC_DENIED', null));
     const missing = reply?.notes.find((note) => note.includes(NO_ANSWER));
-    if (missing === undefined)
-      return reply?.dependents.filter(handlesMessages).map(({ unconsumed: _, ...one }) => one) ?? null;
-    if (performance.now() >= deadline)
-      throw new CallboardError('UNAVAILABLE', `cannot tell who consumes ${name}. ${missing}`);
-    await pause(run);
-  }
-}
+    if (missing !== undefined) throw new CallboardError('UNAVAILABLE', `cannot tell who consumes ${name}. ${missing}`);
+    return reply?.dependents.filter(handlesMessages).map(({ unconsumed: _, ...one }) => one) ?? null;
+  });
 
 export async function clusterOf(run: Run, { manifest }: Contents): Promise<Cluster> {
   const [{ cluster: id }, { topics }, { groups }, { definitions }] = await Promise.all([
@@ -126,6 +122,6 @@ export async function clusterOf(run: Run, { manifest }: Contents): Promise<Clust
     isSource: id === manifest.cluster,
     topics: new Map(topics.map((topic) => [topic.name, topic])),
     groups: new Set(groups.map(({ group }) => group)),
-    queues: new Set(defined.map(({ name }) => name)),
+    queues: new Map(defined.map(({ name, kind }) => [name, kind])),
   };
 }

@@ -22,6 +22,7 @@ import type { ConsumerPlan } from './consumer-plan.ts';
 import type { Contents } from './contents.ts';
 import type { BackedUpLog } from './manifest.ts';
 import { withoutRetention } from './restore.ts';
+import type { Rewind } from './rewind.ts';
 import { call, type Run } from './run.ts';
 import { namesOf, type Restore, type Restored } from './selective.ts';
 import { bytesOf } from './topic-copy.ts';
@@ -36,7 +37,9 @@ export async function restoreWithConsumers(restore: Restore, plan: ConsumerPlan)
   const { copy, choice } = restore;
   const topics = [...plan.filled.values()];
   const notes = [...plan.notes];
-  for (const topic of topics) notes.push(...(await copy.step('checkTopic', [recordOf(restore, topic)])).notes);
+  for (const topic of [...topics, ...plan.pending])
+    notes.push(...(await copy.step('checkTopic', [recordOf(restore, topic)])).notes);
+  for (const rewind of plan.rewinds) await checkRewind(restore, rewind);
   if (!choice.dryRun) notes.push(...(await carryOut(restore, plan)));
   const changed = [...new Set(namesOf([...topics, ...plan.pending]))];
   const queues = plan.wholeQueues.flatMap(({ name }) => (choice.queues ? `queue ${name}` : []));
@@ -48,6 +51,11 @@ export async function restoreWithConsumers(restore: Restore, plan: ConsumerPlan)
     notes,
     impact: plan.impact,
   };
+}
+
+async function checkRewind(restore: Restore, { group, offsets, outdated }: Rewind): Promise<void> {
+  for (const page of pagesOf([{ group, offsets, rewinds: true }])) await runStep(restore, 'checkOffsets', page);
+  if (outdated.length > 0) await call(restore.run, { call: 'previewDeleteTopics', names: outdated });
 }
 
 async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]> {
@@ -64,8 +72,9 @@ async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]>
   if (stateLogs.length > 0) await copy.fill(stateLogs, COPIED_LOGS, await copy.step('beginState', []));
 
   run.progress.begin('restoring the consumers');
-  for (const name of plan.rewinds.flatMap(({ outdated }) => outdated)) await deleteState(run, name);
   for (const page of pagesOf(offsetsFor(restore.backup, plan, filled))) await runStep(restore, 'offsets', page);
+  // The cluster can still refuse the offsets, so the deletion comes after them.
+  for (const name of plan.rewinds.flatMap(({ outdated }) => outdated)) await deleteState(run, name);
   const hasState = topics.length + plan.wholeQueues.length + plan.rewinds.length > 0;
   const notes = hasState ? await runStep(restore, 'adopt', [stateFor(restore, plan, filled, stateLogs)]) : [];
 
@@ -84,7 +93,7 @@ async function deleteState(run: Run, name: string): Promise<void> {
 /** Waits for a step that may outlast its request, and repeats it after a failover. */
 async function runStep(
   { copy, run }: Restore,
-  action: 'offsets' | 'adopt',
+  action: 'checkOffsets' | 'offsets' | 'adopt',
   records: readonly unknown[],
 ): Promise<string[]> {
   let deadline: number | undefined;
@@ -139,8 +148,9 @@ function* offsetsFor(backup: Contents, plan: ConsumerPlan, filled: Filled): Gene
 
 function* pagesOf(all: Iterable<RestoredOffsets>): Generator<RestoredOffsets[]> {
   let [page, chars] = [[] as RestoredOffsets[], 0];
+  // A group without offsets is sent too, for the cluster to check.
   for (const { offsets, ...rest } of all)
-    for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
+    for (let at = 0; at === 0 || at < offsets.length; at += OFFSETS_PER_COMMIT) {
       page.push({ ...rest, offsets: offsets.slice(at, at + OFFSETS_PER_COMMIT) });
       chars += JSON.stringify(page.at(-1)).length;
       if (chars < REQUEST_CHARS) continue;

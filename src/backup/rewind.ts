@@ -8,7 +8,7 @@ import { pluginOfGroup } from '../model/components/plugins.ts';
 import { id, type TopicId } from '../model/ids.ts';
 import type { Standing } from '../model/operations/backup.ts';
 import { consumerText } from '../model/operations/impact-text.ts';
-import type { RestoredOffsets } from '../model/operations/restored-topics.ts';
+import { groupOfState, type RestoredOffsets } from '../model/operations/restored-topics.ts';
 import type { Topic } from '../model/topics/topic.ts';
 import type { Consumer } from './repeats.ts';
 import { call } from './run.ts';
@@ -32,10 +32,6 @@ interface Topics {
   stayingFor(topic: Topic | undefined): Topic | undefined;
 }
 
-/** The group of the component whose state a topic holds. It goes by the name, because earlier releases declare no owners. */
-export const groupOfState = (topic: string): string | undefined =>
-  /^(plugin\.[\w-]+)\.(state(\..+)?|repartition)$/.exec(topic)?.[1];
-
 /** The changes of actors in this topic were meant for the state of their time, so a restore neither needs nor repeats them. */
 export const holdsChangesFor = (group: string, topic: string): boolean =>
   topic === actorTopicsOf(pluginOfGroup(group)).control;
@@ -53,10 +49,9 @@ export function rewoundGroups({ backup, choice }: Restore, topics: readonly Topi
   return new Map([...implied, ...named]);
 }
 
-/** @throws CallboardError if the component runs, or would skip messages. */
+/** @throws CallboardError if the component has read a topic that another one has replaced. */
 export async function planRewind(restore: Restore, group: string, topics: Topics): Promise<Rewind> {
-  const { backup, cluster, copy, run } = restore;
-  await copy.step('offsets', [{ group, offsets: [], rewinds: true }]);
+  const { backup, cluster, run } = restore;
   const { kind, name } = componentsOf(backup.documents).declaredFor(group) ?? {
     kind: 'plugin' as const,
     name: pluginOfGroup(group),
@@ -102,13 +97,14 @@ export async function planRewind(restore: Restore, group: string, topics: Topics
       const log = topics.stayingFor(source) && source?.partitions[index];
       // In a partition that it did not read at the backup, it starts as it would have then. A later one is read whole.
       const { offset, metadata } = saved?.get(index) ?? { offset: log === undefined ? 0 : -1, metadata: '' };
-      const deleted = offset < 0 ? 0 : begin - Math.max(offset, backup.spanOf(log).begin);
-      if (deleted > 0)
-        throw refusal(
-          `${title} would skip ${deleted} offsets that were deleted from partition ${index} of ${live.name} since the backup; choose a newer backup`,
-        );
       if (offset >= 0 || present.has(index))
-        offsets.push({ topic: live.id, partition: id(index), offset: id(offset), metadata });
+        offsets.push({
+          topic: live.id,
+          partition: id(index),
+          offset: id(offset),
+          metadata,
+          begin: backup.spanOf(log).begin,
+        });
       repeated += Math.max(0, (present.get(index) ?? 0) - Math.max(offset, begin));
     }
   }

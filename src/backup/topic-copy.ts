@@ -4,10 +4,11 @@
  */
 
 import { crc32c } from '../client/checksum.ts';
+import { CallboardError } from '../client/index.ts';
 import { toCopyable } from '../core/mirror/batches.ts';
 import type { TransactionRecord } from '../core/transaction/record.ts';
 import { Transactions } from '../core/transaction/transactions.ts';
-import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../model/ids.ts';
+import type { PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import type { RestoredTopic } from '../model/operations/backup.ts';
 import type { Topic } from '../model/topics/topic.ts';
@@ -17,6 +18,7 @@ import type { ReplyOf, RequestOf } from '../requests/request.ts';
 import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
 import { appendPieces, isVolatile } from './restore.ts';
 import { call, inParallel, type Run } from './run.ts';
+import { isTransactionLog } from './state-logs.ts';
 import type { Target } from './target.ts';
 import { readState } from './verify.ts';
 
@@ -42,7 +44,8 @@ export class TopicCopy {
   step(action: RequestOf<'restore'>['action'], records: readonly unknown[]): Promise<ReplyOf<'restore'>> {
     const { id, featureLevel } = this.#manifest;
     const needs = { featureLevel, batchBytes: this.#batchBytes, keyIds: [] };
-    return call(this.#run, { call: 'restore', action, id, bytes: Buffer.from(JSON.stringify(records)), needs });
+    const bytes = Buffer.from(JSON.stringify(records));
+    return call(this.#run, { call: 'restore', action, id, bytes, needs }).catch(explainUnknownAction);
   }
 
   logsOf(topics: readonly Topic[]): BackedUpLog[] {
@@ -86,13 +89,21 @@ export class TopicCopy {
   }
 }
 
+function explainUnknownAction(error: unknown): never {
+  if (!(error instanceof CallboardError && error.message.includes('action: must be one of'))) throw error;
+  throw new CallboardError(
+    'INVALID_REQUEST',
+    'the node is too old to check whether queues and plugins can be restored safely; upgrade it, or use the command of its release',
+  );
+}
+
 export const bytesOf = (logs: readonly BackedUpLog[]): number => sizeOf(logs.flatMap(({ pieces }) => pieces));
 
 /** The producers whose commit was decided at the cut, while some of its markers were still to be written. */
 export async function committingProducers(target: Target, { logs }: Manifest): Promise<Set<number>> {
   const transactions = new Transactions();
   for (const log of logs)
-    if (log.log >= FIRST_TRANSACTION_PARTITION && log.log < FIRST_TRANSACTION_PARTITION + TRANSACTION_PARTITIONS)
+    if (isTransactionLog(log.log))
       for (const record of await readState(target, log)) transactions.apply(record as TransactionRecord);
   return new Set([...transactions.all()].flatMap(({ state, producer }) => (state === 'committing' ? producer : [])));
 }

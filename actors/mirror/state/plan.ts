@@ -14,7 +14,7 @@ import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } fro
 /** Bounds each list of writers, which is part of a topic's record. */
 const WRITERS_MAX = 100;
 
-const isNamed = ({ kind }: Unit): boolean => kind === 'queue' || kind === 'parts';
+export const isNamed = ({ kind }: Unit): boolean => kind === 'queue' || kind === 'parts';
 
 export class Plan {
   readonly theirs: Survey;

@@ -4,7 +4,14 @@ import { componentsOf, stopCommandOf, titleOf } from '../../model/components/com
 import { STORE_SOURCE } from '../../model/components/plugins.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { isRestoreLink } from '../../model/mirror/link.ts';
-import { existsText, RESTORED_FROM, restoredBefore, restoredFromText } from '../../model/operations/restored-topics.ts';
+import {
+  existsText,
+  groupOfState,
+  mergeRefusal,
+  RESTORED_FROM,
+  restoredBefore,
+  restoredFromText,
+} from '../../model/operations/restored-topics.ts';
 import { nextVersion } from '../../model/topics/mapping-starts.ts';
 import {
   checkName,
@@ -74,13 +81,15 @@ export function decideTopicRestore(
   const notes: string[] = [];
   const fitted = fitTopic(catalog, defaults, source, notes);
   const newTopic = { backup: step.id, defaults, now, configText: configTextOf(source, step.id, ends !== undefined) };
+  const before = catalog.topic(name);
   if (ends !== undefined) {
-    const refusal = checkRestorable(catalog, name, defaults);
+    // A component's present state is deleted only after the restored one has been copied.
+    const merged = before && groupOfState(name) === undefined ? mergeRefusal(before, source) : null;
+    const refusal = checkRestorable(catalog, name, defaults) ?? merged;
     if (refusal !== null) return { ok: false, fault: refusal };
     return beginHiddenTopic(catalog, { ...source, settings: fitted }, { ends, routedTo }, newTopic, notes);
   }
   const settings = withoutConsumers(name, fitted, notes);
-  const before = catalog.topic(name);
   if (before?.configText?.[RESTORED_FROM] === restoredFromText(step.id, source.id)) {
     const { mirror: link, ...opened } = before;
     if (!isRestoreLink(link)) return ok({ records: [], notes: [restoredBefore(name)] });

@@ -11,9 +11,9 @@
  */
 import type { Allowance } from '../../model/access/access.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
-import type { TopicId } from '../../model/ids.ts';
+import { id, type TopicId } from '../../model/ids.ts';
 import { writeRefusal } from '../../model/mirror/link.ts';
-import { descendsFrom } from '../../model/operations/restored-topics.ts';
+import { descendsFrom, mergeRefusal, RESTORE_ACTION } from '../../model/operations/restored-topics.ts';
 import { type UndoEntry, undoEntries, undoEntry } from '../../model/operations/undo.ts';
 import { eraseWithinMsOf } from '../../model/topics/erasure.ts';
 import { nextVersion, startingAt } from '../../model/topics/mapping-starts.ts';
@@ -113,11 +113,19 @@ function checkUndo(catalog: Catalog, kept: Topic, newer: Topic | undefined, allo
   const ignoresAppLimit = entry?.action !== 'topic delete';
   return (
     (ignoresAppLimit ? null : (checkLaterDeletion(catalog, entry) ?? checkRestored(kept, newer))) ??
+    (newer && entry?.action === RESTORE_ACTION ? mergeRefusal(newer, sourceOf(kept)) : null) ??
     checkReturn(catalog, kept, newer, allowance) ??
     checkAppChange(catalog, { type: 'alter', name, settings: {}, ignoresAppLimit }, kept) ??
     (newer === undefined ? null : checkNewer(catalog, kept, newer))
   );
 }
+
+/** A restored topic with the id and the age that it has in the backup. */
+const sourceOf = (restored: Topic): Topic => ({
+  ...restored,
+  id: restored.origin?.topic ?? restored.id,
+  createdAt: id(restored.origin?.createdAt ?? restored.createdAt),
+});
 
 /** Undone afterwards, a later deletion would append this topic's whole history to its own few records. */
 function checkLaterDeletion(catalog: Catalog, { action, subject, at }: UndoEntry): Fault | null {

@@ -1,10 +1,13 @@
 /** What the command line and the broker share about the restore of topics into a running cluster. See docs/contributing/backups.md. */
 
+import { type Fault, fault } from '../faults.ts';
 import type { Offset, PartitionId, PartitionIndex, TopicId } from '../ids.ts';
+import type { Documents } from '../metadata/documents.ts';
 import { isReadOnly, STATE_TOPIC } from '../mirror/link.ts';
 import { firstIdsOf } from '../mirror/state.ts';
 import type { Topic } from '../topics/topic.ts';
 import type { Standing } from './backup.ts';
+import { protectedTopic, queueProtection } from './protection.ts';
 
 /** The entry of `configText` by which a repeated restore recognizes its topic. */
 export const RESTORED_FROM = 'callboard.restored-from';
@@ -18,6 +21,10 @@ export const restoredBefore = (name: string): string =>
 
 export const existsText = (name: string): string =>
   `topic ${name} exists; delete it first, or give another name with --as`;
+
+/** The group of the component whose state a topic holds. It goes by the name, because earlier releases declare no owners. */
+export const groupOfState = (topic: string): string | undefined =>
+  /^(plugin\.[\w-]+)\.(state(\..+)?|repartition)$/.exec(topic)?.[1];
 
 /** The hidden name of a topic while it is filled, or of the topic that has the backup's state logs. */
 export const hiddenNameOf = (backup: string, source: TopicId | 'state'): string =>
@@ -38,6 +45,32 @@ export function standingOf(live: Topic | undefined, source: Topic, backup: strin
   return descendsFrom(live, source) || live.createdAt < source.createdAt ? 'other' : 'newer';
 }
 
+/** A restored topic takes the name of a present one by appending that topic's records to its own, and deleting it. */
+export function mergeRefusal(live: Topic, source: Topic): Fault | null {
+  const isNewer = standingOf(live, source, '') === 'newer' && groupOfState(live.name) === undefined;
+  if (!isNewer) return fault('INVALID_REQUEST', existsText(live.name));
+  return live.settings.protected ? protectedTopic(live.name, 'a restore cannot replace it') : null;
+}
+
+/** @param others the topics that the present queue consumes, and the restored one does not. */
+export function queueReplacementRefusal(documents: Documents, name: string, others: readonly string[]): Fault | null {
+  if (others.length === 0) return queueProtection(documents, name, 'a restore cannot replace it');
+  return fault(
+    'INVALID_REQUEST',
+    `queue ${name} now also consumes ${others[0]}, and would lose those messages; unbind that topic and finish them, or delete the queue first`,
+  );
+}
+
+/** A queue of the backup that is to take the place of its namesake. */
+export interface RestoredQueue {
+  readonly name: string;
+  readonly isIndexed: boolean;
+  /** The topics in which it returns. */
+  readonly topics: readonly string[];
+  /** If the present queue consumes further topics, it is left as it is, and the reply says so in a note. */
+  readonly isOptional: boolean;
+}
+
 /** Offsets of one group, in this cluster's topics. */
 export interface RestoredOffsets {
   readonly group: string;
@@ -46,6 +79,8 @@ export interface RestoredOffsets {
     readonly partition: PartitionIndex;
     readonly offset: Offset;
     readonly metadata: string;
+    /** Where the partition began at the backup. A rewind may skip the offsets before that. Default: 0. */
+    readonly begin?: number;
   }[];
   /** The group is that of a stopped component, and the topics are in use. An offset of -1 is deleted. */
   readonly rewinds?: boolean;

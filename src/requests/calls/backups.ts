@@ -23,10 +23,9 @@ import {
 } from '../shapes/shape.ts';
 
 export const BACKUP_ACTIONS = ['begin', 'renew', 'cut', 'succeeded', 'end'] as const;
-export const CONSUMER_ACTIONS = ['inspect', 'beginState', 'offsets', 'adopt', 'takeName'] as const;
 export const RESTORE_ACTIONS = [
   ...(['check', 'begin', 'load', 'finish', 'checkTopic', 'beginTopic', 'finishTopic'] as const),
-  ...CONSUMER_ACTIONS,
+  ...(['inspect', 'checkQueue', 'checkOffsets', 'beginState', 'offsets', 'adopt', 'takeName'] as const),
 ] as const;
 
 /** A state that a crash of the whole cluster could have left. */
@@ -100,8 +99,9 @@ export const backupCalls = {
    *
    * The rest restore consumers too. `inspect` compares topics with the cluster's, and `beginState` creates the topic for the
    * backup's state logs. `offsets` stores offsets, `adopt` merges queues and delayed messages, and `takeName` ends a topic's restore.
+   * `checkOffsets` is `offsets` without an effect, and `checkQueue` tells whether `adopt` may replace a queue.
    *
-   * Except for `check` and `begin`, the bytes are a JSON array, of the cut's catalog records or of what `offsets` and `adopt` store.
+   * Except for `check` and `begin`, the bytes are a JSON array, of the cut's catalog records or of the consumers' state.
    */
   restore: call({
     kind: 102,
@@ -123,7 +123,7 @@ export const backupCalls = {
       into: optional(struct<RestoredTopic>({ id: natural(), partitions: list(natural(), PARTITIONS_PER_TOPIC_MAX) })),
       /** For `inspect`: one for each topic. */
       standings: optional(list(oneOf(...STANDINGS), 100_000)),
-      /** For `offsets` and `adopt`: the step goes on, and the action `wait` of the call `mirror` has its notes as its result. */
+      /** For `checkOffsets`, `offsets` and `adopt`: the step goes on, and the action `wait` of the call `mirror` has its notes as its result. */
       job: optional(anyString),
     },
   }),

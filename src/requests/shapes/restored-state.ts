@@ -1,8 +1,13 @@
-/** The JSON that the actions `offsets` and `adopt` of the call `restore` carry. Only the broker reads it. */
+/** The JSON that the call `restore` carries for consumers. Only the broker reads it. */
 import { isJson } from '../../base/json.ts';
 import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { COPIED_LOGS } from '../../model/mirror/state.ts';
-import type { RestoredDocument, RestoredOffsets, RestoredState } from '../../model/operations/restored-topics.ts';
+import type {
+  RestoredDocument,
+  RestoredOffsets,
+  RestoredQueue,
+  RestoredState,
+} from '../../model/operations/restored-topics.ts';
 import { anyString, flag, integer, list, natural, optional, type Shape, struct, text } from './shape.ts';
 
 const all = <T>(item: Shape<T>): Shape<readonly T[]> => list(item, 100_000);
@@ -21,11 +26,19 @@ export const restoredOffsets = all(
         partition: natural(),
         offset: integer(-1, Number.MAX_SAFE_INTEGER),
         metadata: anyString,
+        begin: optional(natural()),
       }),
     ),
     rewinds: optional(flag),
   }),
 );
+
+export const restoredQueue = struct<RestoredQueue>({
+  name: anyString,
+  isIndexed: flag,
+  topics: all(anyString),
+  isOptional: flag,
+});
 
 export const restoredState = struct<RestoredState>({
   topics: all(natural()),

@@ -7,10 +7,15 @@ import { fileURLToPath } from 'node:url';
 import anyTest from 'ava';
 import { connectAsync } from 'mqtt';
 import { restoreTopics } from '../../../src/backup/restore-topics.ts';
+import type { TopicChoice } from '../../../src/backup/selective.ts';
 import { connect } from '../../../src/client/index.ts';
-import type { Request } from '../../../src/requests/request.ts';
+import { deleteRecords } from '../../../src/protocols/kafka/calls/delete-records.ts';
+import { saslAuthenticate } from '../../../src/protocols/kafka/calls/sasl-authenticate.ts';
+import { saslHandshake } from '../../../src/protocols/kafka/calls/sasl-handshake.ts';
+import type { Request, RequestOf } from '../../../src/requests/request.ts';
 import { backup, contentsOf, newestIn, runOf, start, targetOf } from '../../support/backup/support.ts';
 import { restoreFolder } from '../../support/compatibility/fixtures.ts';
+import { Wire } from '../../support/kafka/wire.ts';
 import { freePort } from '../../support/node.ts';
 import { PASSWORD, rule } from '../../support/secure-node.ts';
 import { startNode } from '../../support/start.ts';
@@ -72,6 +77,31 @@ async function take(queue: string, topics: string[], count: number): Promise<str
 
 const readyIn = async (queue: string) => (await admin.queues.describe(queue)).ready;
 const valuesOf = async (topic: string) => (await contentsOf(client, topic)).map(({ value }) => value).join('');
+
+type Step = RequestOf<'restore'>;
+
+/** Sends a step, and waits for it if it outlasts its request. */
+async function perform(request: Step): Promise<void> {
+  let { job } = await client.call(request);
+  while (job !== undefined)
+    ({ job } = await client.call({ call: 'mirror', action: 'wait', name: '', options: '{}', job }));
+}
+
+const step = (action: Step['action'], ...records: unknown[]) =>
+  perform({ call: 'restore', action, id: 'bare', bytes: Buffer.from(JSON.stringify(records)) });
+
+/** Runs a restore of the newest backup up to a step, and returns the request of that step. */
+async function stopBefore(action: Step['action'], choice: TopicChoice): Promise<Step> {
+  const target = await targetOf(backups);
+  const stop = (request: Request) => request.call === 'restore' && request.action === action && Promise.reject(request);
+  const stopped = await restoreTopics(target, await newestIn(target), runOf(client, stop), choice).catch((one) => one);
+  if (stopped.call !== 'restore') throw stopped;
+  return stopped;
+}
+
+const protectQueue = (name: string, value: boolean) =>
+  client.call({ call: 'defineQueue', name, topics: [], settings: { protected: value } });
+const protectTopic = (name: string, value: boolean) => admin.alterTopic(name, { settings: { protected: value } });
 
 test('groups, queues, schedules and mappings continue where the backup had them', async (t) => {
   await admin.createTopic('orders', { settings: { mqttPrefix: 'store', keepUnconsumed: true } });
@@ -246,6 +276,126 @@ test('keyed actors go back with their position, handle their input since then on
   t.is(await reach(113), 113);
   // Changes are applied in order, so a repeated one would have come first.
   t.like(await client.actors('accounts').delete('b'), { existed: false });
+});
+
+test('the broker rewinds only a stopped component whose input is complete', async (t) => {
+  await send('fees', ...'abc');
+  const { id: topic } = (await admin.describeTopic('fees')).topic;
+  const rewind = (group: string, offset: number, begin?: number) => ({
+    group,
+    offsets: [{ topic, partition: 0, offset, metadata: '', begin }],
+    rewinds: true,
+  });
+  await commit('plugin.tolls', 'fees', 3);
+  const wire = await Wire.connect(node.kafka?.port ?? 0);
+  t.teardown(() => wire.end());
+  await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
+  await wire.request(saslAuthenticate, 2, { authBytes: Buffer.from(`\0admin\0${PASSWORD}`) });
+  const topics = [{ name: 'fees', partitions: [{ partitionIndex: 0, offset: 2 }] }];
+  await wire.request(deleteRecords, 2, { topics, timeoutMs: 30_000 });
+  const member = client.consumer({ group: 'plugin.squatted', topics: ['fees'] });
+  t.teardown(() => member.close());
+  member.run(() => {}).catch(() => undefined);
+  await until(async () => (await admin.describeGroup('plugin.squatted')).members.length > 0, { retryErrors: true });
+  for (const action of ['checkOffsets', 'offsets'] as const) {
+    await t.throwsAsync(step(action, rewind('billing', 2)), { message: /not that of a plugin/ });
+    await t.throwsAsync(step(action, rewind('plugin.accounts', 2)), { message: /plugin disable accounts/ });
+    await t.throwsAsync(step(action, rewind('plugin.squatted', 2)), { code: 'GROUP_NOT_EMPTY' });
+    await t.throwsAsync(step(action, rewind('plugin.tolls', 0)), { message: /skip 2 offsets .* partition 0 of fees/ });
+  }
+  await step('checkOffsets', rewind('plugin.tolls', 2));
+  t.deepEqual(await committed('plugin.tolls'), ['fees 3']);
+  await step('offsets', rewind('plugin.tolls', 1, 2));
+  t.deepEqual(await committed('plugin.tolls'), ['fees 1']);
+
+  const empty = { topics: [], staying: [], queues: [], wholeQueues: [], logs: [], markers: [], definitions: [] };
+  const pluginStates = [{ plugin: 'accounts', documents: [] }];
+  await t.throwsAsync(step('adopt', { ...empty, pluginStates, isForeign: false }), { message: /plugin disable/ });
+});
+
+test("a component's protected state is neither deleted nor merged, and its positions stay", async (t) => {
+  const state = 'plugin.accounts.state';
+  await backUp();
+  await send('payments', '1000');
+  await until(async () => (await committed('plugin.accounts')).includes('payments 5'));
+  await admin.changePlugin('accounts', 'disable');
+  await protectTopic(state, true);
+  for (const words of ['--plugins accounts --dry-run', '--plugins accounts'])
+    t.regex((await restore(words)).error, /plugin.accounts.state is protected/);
+  t.true((await committed('plugin.accounts')).includes('payments 5'));
+
+  await protectTopic(state, false);
+  const takeName = await stopBefore('takeName', { plugins: ['accounts'] });
+  const { name } = JSON.parse(Buffer.from(takeName.bytes).toString())[0].topic;
+  await admin.createTopic(name);
+  await t.throwsAsync(client.call(takeName), { message: new RegExp(`${name} exists`) });
+  t.like(await restore('--plugins accounts'), { code: 0 });
+});
+
+for (const [kind, settings] of Object.entries({ bolted: {}, sorted: { lengthMax: 100 } }))
+  test(`a protected ${kind} queue is not replaced`, async (t) => {
+    await admin.createTopic(kind);
+    await admin.queues.declare(kind, { topics: kind, settings });
+    await send(kind, ...'abc');
+    await backUp();
+    await take(kind, [kind], 1);
+    const adopt = await stopBefore('adopt', { queues: [kind] });
+    await protectQueue(kind, true);
+    const message = new RegExp(`queue ${kind} is protected, so a restore cannot replace it`);
+    t.regex((await restore(`--queues ${kind} --dry-run`)).error, message);
+    await t.throwsAsync(perform(adopt), { message });
+    t.deepEqual(await take(kind, [kind], 2), [...'bc']);
+  });
+
+test('a protected queue gets back a deleted topic, and stays protected', async (t) => {
+  await send('vault', ...'ab');
+  await take('guard', ['vault'], 1);
+  await backUp();
+  await admin.deleteTopic('vault');
+  await protectQueue('guard', true);
+  t.like(await restore('--topics vault'), { code: 0 });
+  t.is(await readyIn('guard'), 1);
+  await t.throwsAsync(admin.queues.purge('guard'), { message: /is protected/ });
+});
+
+test('a queue that now also consumes another topic is not replaced', async (t) => {
+  for (const topic of ['north', 'south']) await admin.createTopic(topic);
+  await admin.queues.declare('compass', { topics: 'north', settings: { lengthMax: 100 } });
+  await backUp();
+  const adopt = await stopBefore('adopt', { queues: ['compass'] });
+  await admin.queues.declare('compass', { topics: ['north', 'south'] });
+  await send('south', 's');
+  const message = /queue compass now also consumes south, and would lose those messages/;
+  t.regex((await restore('--queues compass --dry-run')).error, message);
+  await t.throwsAsync(perform(adopt), { message });
+
+  await admin.deleteTopic('north');
+  const { json } = await restore('--topics north');
+  t.regex(json.impact.notes.join(), /Queue compass is not restored, because it also consumes south/);
+  t.deepEqual(await take('compass', ['south'], 1), ['s']);
+});
+
+test('a restored topic replaces only a newer topic that is not protected', async (t) => {
+  await send('safe', 'a');
+  await backUp();
+  await admin.deleteTopic('safe');
+  const deletion = (await admin.undo.list()).find(({ subject }) => subject === 'safe');
+  const [begin, takeName] = [
+    await stopBefore('beginTopic', { topics: ['safe'] }),
+    await stopBefore('takeName', { topics: ['safe'] }),
+  ];
+  await admin.undo.apply(deletion?.id ?? '');
+  for (const request of [begin, takeName]) await t.throwsAsync(client.call(request), { message: /topic safe exists/ });
+  t.is(await valuesOf('safe'), 'a');
+
+  await admin.deleteTopic('safe');
+  await send('safe', 'b');
+  await protectTopic('safe', true);
+  const message = /topic safe is protected, so a restore cannot replace it/;
+  for (const request of [begin, takeName]) await t.throwsAsync(client.call(request), { message });
+  await protectTopic('safe', false);
+  await client.call(takeName);
+  t.is(await valuesOf('safe'), 'ab');
 });
 
 test('the right to alter the cluster is needed, and is enough for a topic', async (t) => {
