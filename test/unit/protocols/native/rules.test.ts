@@ -78,6 +78,6 @@ test("an audit entry's details begin with the impact of the reply", (t) => {
   const effects = [2, 3].map((dropped) => ({ kind: 'group', name: 'billing', dropped, repeated: 0 }));
   const impact = { ...NO_IMPACT, deleted: 7, effects, undo: { id: 'k3', until: 0 } };
   const reply = { call: 'deleteGroup', group: 'billing', impact } as Reply;
-  const { details } = auditEventOf({ call: 'deleteGroup', group: 'billing', undo: true }, reply, NAMES);
+  const { details } = auditEventOf({ call: 'deleteGroup', group: 'billing', undo: 'given' }, reply, NAMES);
   t.is(JSON.stringify(details), '{"undo":"k3","deleted":7,"dropped":5,"group":"billing"}');
 });
