@@ -4,6 +4,7 @@ import type { AclRule, Ban, TopicMode } from '../model/access/access.ts';
 import type { DelegationReport, Findings } from '../model/access/delegations.ts';
 import type { Impact } from '../model/operations/impact.ts';
 import type { AuditEntry, AuditSearch, TopicAccess, UserDescription, UserOptions } from '../requests/calls/access.ts';
+import type { ReplyOf, Request } from '../requests/request.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { type DestructiveOptions, operate } from './operation.ts';
@@ -36,8 +37,7 @@ export class Access {
 
   /** Lists the accounts. */
   async users(options?: CallOptions): Promise<readonly UserDescription[]> {
-    checkOptions(this.#connection.reporter, 'access.users()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'users' }, options)).users;
+    return (await this.#call('users', { call: 'users' }, options)).users;
   }
 
   /**
@@ -45,14 +45,12 @@ export class Access {
    * @throws USER_EXISTS
    */
   async addUser(name: string, user: UserOptions, options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.addUser()', options, CALL_OPTIONS);
-    await this.#connection.call({ ...user, call: 'alterUser', name, create: true }, options);
+    await this.#call('addUser', { ...user, call: 'alterUser', name, create: true }, options);
   }
 
   /** Replacing a password or signing key ends the user's logins, at once or after `graceMs`. @throws UNKNOWN_USER */
   async alterUser(name: string, change: UserOptions, options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.alterUser()', options, CALL_OPTIONS);
-    await this.#connection.call({ ...change, call: 'alterUser', name, create: false }, options);
+    await this.#call('alterUser', { ...change, call: 'alterUser', name, create: false }, options);
   }
 
   /** Also deletes the user's rules. @throws UNKNOWN_USER */
@@ -63,14 +61,12 @@ export class Access {
 
   /** Lists the ACL rules. */
   async rules(options?: CallOptions): Promise<readonly AclRule[]> {
-    checkOptions(this.#connection.reporter, 'access.rules()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'acls' }, options)).rules;
+    return (await this.#call('rules', { call: 'acls' }, options)).rules;
   }
 
   /** Adds up to 1,000 rules atomically, such as `{ user: 'billing', action: 'read', name: 'orders', prefix: true }`. */
   async addRules(rules: readonly RuleOptions[], options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.addRules()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'alterAcls', add: rules.map(withDefaults), remove: [] }, options);
+    await this.#call('addRules', { call: 'alterAcls', add: rules.map(withDefaults), remove: [] }, options);
   }
 
   /** Returns how many of the rules existed. */
@@ -82,14 +78,12 @@ export class Access {
 
   /** Lists the bans. */
   async bans(options?: CallOptions): Promise<readonly Ban[]> {
-    checkOptions(this.#connection.reporter, 'access.bans()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'bans' }, options)).bans;
+    return (await this.#call('bans', { call: 'bans' }, options)).bans;
   }
 
   /** Adds a ban, or changes when it ends. */
   async ban(ban: Ban, options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.ban()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'alterBan', ban }, options);
+    await this.#call('ban', { call: 'alterBan', ban }, options);
   }
 
   /** Ends a ban. */
@@ -100,15 +94,13 @@ export class Access {
 
   /** Returns the topic's mode and the users who may produce to it or consume from it. */
   async topic(name: string, options?: CallOptions): Promise<TopicAccess> {
-    checkOptions(this.#connection.reporter, 'access.topic()', options, CALL_OPTIONS);
-    const { call: _, ...access } = await this.#connection.call({ call: 'topicAccess', name }, options);
+    const { call: _, ...access } = await this.#call('topic', { call: 'topicAccess', name }, options);
     return access;
   }
 
   /** The mode binds administrators too, and also works without authentication. */
   async setTopicMode(name: string, mode: TopicMode, options?: CallOptions): Promise<void> {
-    checkOptions(this.#connection.reporter, 'access.setTopicMode()', options, CALL_OPTIONS);
-    await this.#connection.call({ call: 'topicAccess', name, mode }, options);
+    await this.#call('setTopicMode', { call: 'topicAccess', name, mode }, options);
   }
 
   /**
@@ -116,8 +108,7 @@ export class Access {
    * right. With `name`, lists that object in any case.
    */
   async delegations(selection: DelegationSelection = {}, options?: CallOptions): Promise<Delegations> {
-    checkOptions(this.#connection.reporter, 'access.delegations()', options, CALL_OPTIONS);
-    const { items, more } = await this.#connection.call({ ...selection, call: 'delegations' }, options);
+    const { items, more } = await this.#call('delegations', { ...selection, call: 'delegations' }, options);
     return { items, more };
   }
 
@@ -126,15 +117,13 @@ export class Access {
    * a right stays as it is, and is returned with a `refusal`.
    */
   async assign(user: string, selection: DelegationSelection = {}, options?: CallOptions): Promise<Delegations> {
-    checkOptions(this.#connection.reporter, 'access.assign()', options, CALL_OPTIONS);
-    const { items, more } = await this.#connection.call({ ...selection, call: 'delegations', assign: user }, options);
+    const { items, more } = await this.#call('assign', { ...selection, call: 'delegations', assign: user }, options);
     return { items, more };
   }
 
   /** Returns the connected node's newest entries, oldest first. `limit` is at most 1,000. */
   async auditLog(limit = 100, options?: CallOptions): Promise<readonly AuditEntry[]> {
-    checkOptions(this.#connection.reporter, 'access.auditLog()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'auditLog', limit }, options)).entries;
+    return (await this.#call('auditLog', { call: 'auditLog', limit }, options)).entries;
   }
 
   /**
@@ -147,5 +136,11 @@ export class Access {
     const request = { call: 'auditLog', limit, search } as const;
     const { entries, more, missing } = (await this.#connection.call(request, options)) as AuditSearch;
     return { entries: entries.slice(-limit), more: more || entries.length > limit, missing };
+  }
+
+  /** Checks the options of a method that has only those of any call, and sends its request. */
+  #call<R extends Request>(method: string, request: R, options?: CallOptions): Promise<ReplyOf<R['call']>> {
+    checkOptions(this.#connection.reporter, `access.${method}()`, options, CALL_OPTIONS);
+    return this.#connection.call(request, options);
   }
 }

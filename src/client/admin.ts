@@ -22,7 +22,7 @@ import { TOPIC_SETTING_NAMES, type Topic, type TopicSettings } from '../model/to
 import type { ClusterChange, ClusterStatus, MoveStatus, NodeTree } from '../requests/calls/cluster.ts';
 import type { NodeDescription } from '../requests/calls/node.ts';
 import type { TopicDescription } from '../requests/calls/topics.ts';
-import type { ReplyOf } from '../requests/request.ts';
+import type { ReplyOf, Request } from '../requests/request.ts';
 import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
 import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
@@ -198,21 +198,18 @@ export class Admin {
    * @example await admin.dependents('topic', 'orders')
    */
   async dependents(of: 'topic' | 'queue' | 'group', name: string, options: CallOptions = {}): Promise<Dependents> {
-    checkOptions(this.#connection.reporter, 'admin.dependents()', options, CALL_OPTIONS);
-    const { dependents, notes } = await this.#connection.call({ call: 'dependents', of, name }, options);
+    const { dependents, notes } = await this.#call('dependents', { call: 'dependents', of, name }, options);
     return { dependents, notes };
   }
 
   /** Lists the topics with their settings. */
   async listTopics(options: CallOptions = {}): Promise<readonly Topic[]> {
-    checkOptions(this.#connection.reporter, 'admin.listTopics()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'topics' }, options)).topics;
+    return (await this.#call('listTopics', { call: 'topics' }, options)).topics;
   }
 
   /** Returns the topic with each partition's offsets, size and damaged ranges. */
   async describeTopic(name: string, options: CallOptions = {}): Promise<TopicDescription> {
-    checkOptions(this.#connection.reporter, 'admin.describeTopic()', options, CALL_OPTIONS);
-    const { call: _, ...description } = await this.#connection.call({ call: 'describeTopic', name }, options);
+    const { call: _, ...description } = await this.#call('describeTopic', { call: 'describeTopic', name }, options);
     return description;
   }
 
@@ -240,19 +237,17 @@ export class Admin {
 
   /** Lists the consumer groups. */
   async listGroups(options: CallOptions = {}): Promise<readonly GroupSummary[]> {
-    checkOptions(this.#connection.reporter, 'admin.listGroups()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'groups' }, options)).groups;
+    return (await this.#call('listGroups', { call: 'groups' }, options)).groups;
   }
 
   /** Returns the group's members, their assignments and each partition's lag. */
   async describeGroup(group: string, options: CallOptions = {}): Promise<GroupDescription> {
-    checkOptions(this.#connection.reporter, 'admin.describeGroup()', options, CALL_OPTIONS);
     const {
       call: _,
       members,
       partitions,
       ...rest
-    } = await this.#connection.call({ call: 'describeGroup', group }, options);
+    } = await this.#call('describeGroup', { call: 'describeGroup', group }, options);
     const names = await this.#namesOf(
       members.flatMap((member) => [...member.owned, ...member.target]),
       options,
@@ -307,8 +302,8 @@ export class Admin {
     change: WithUnits<GroupLimits> = {},
     options: CallOptions = {},
   ): Promise<GroupLimits> {
-    checkOptions(this.#connection.reporter, 'admin.limitGroup()', options, CALL_OPTIONS);
-    const { call: _, ...limits } = await this.#connection.call(
+    const { call: _, ...limits } = await this.#call(
+      'limitGroup',
       { ...withoutUnits<GroupLimits>(change), call: 'limitGroup', group },
       options,
     );
@@ -323,8 +318,7 @@ export class Admin {
 
   /** Lists the plugins of all live nodes. */
   async listPlugins(options: CallOptions = {}): Promise<readonly PluginStatus[]> {
-    checkOptions(this.#connection.reporter, 'admin.listPlugins()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'plugins', action: 'list', name: '' }, options)).plugins;
+    return (await this.#call('listPlugins', { call: 'plugins', action: 'list', name: '' }, options)).plugins;
   }
 
   /**
@@ -354,26 +348,22 @@ export class Admin {
 
   /** Lists the connectors that any live node defines. */
   async listConnectors(options: CallOptions = {}): Promise<readonly ConnectorStatus[]> {
-    checkOptions(this.#connection.reporter, 'admin.listConnectors()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'connectors', action: 'list', name: '' }, options)).connectors;
+    return (await this.#call('listConnectors', { call: 'connectors', action: 'list', name: '' }, options)).connectors;
   }
 
   /** @throws CallboardError UNKNOWN_CONNECTOR */
   async describeConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
-    checkOptions(this.#connection.reporter, 'admin.describeConnector()', options, CALL_OPTIONS);
-    return this.#onConnector('list', name, options);
+    return this.#onConnector('describeConnector', 'list', name, options);
   }
 
   /** Stops a connector on every node until it is resumed, also across restarts. */
   async pauseConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
-    checkOptions(this.#connection.reporter, 'admin.pauseConnector()', options, CALL_OPTIONS);
-    return this.#onConnector('pause', name, options);
+    return this.#onConnector('pauseConnector', 'pause', name, options);
   }
 
   /** Lets a paused connector run again. */
   async resumeConnector(name: string, options: CallOptions = {}): Promise<ConnectorStatus> {
-    checkOptions(this.#connection.reporter, 'admin.resumeConnector()', options, CALL_OPTIONS);
-    return this.#onConnector('resume', name, options);
+    return this.#onConnector('resumeConnector', 'resume', name, options);
   }
 
   /**
@@ -381,14 +371,15 @@ export class Admin {
    * @throws CallboardError INVALID_CONNECTOR with the line of each refused definition. The others are applied.
    */
   async reloadConnectors(options: CallOptions = {}): Promise<readonly ConnectorStatus[]> {
-    checkOptions(this.#connection.reporter, 'admin.reloadConnectors()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'connectors', action: 'reload', name: '' }, options)).connectors;
+    return (await this.#call('reloadConnectors', { call: 'connectors', action: 'reload', name: '' }, options))
+      .connectors;
   }
 
   /** Runs a connector's rule on up to 100 samples, and returns what would become of each. Nothing is written. */
   async testConnector(name: string, test: ConnectorTest, options: CallOptions = {}): Promise<readonly SampleResult[]> {
-    checkOptions(this.#connection.reporter, 'admin.testConnector()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'connectors', action: 'test', name, test }, options)).results ?? [];
+    return (
+      (await this.#call('testConnector', { call: 'connectors', action: 'test', name, test }, options)).results ?? []
+    );
   }
 
   /**
@@ -408,11 +399,12 @@ export class Admin {
   }
 
   async #onConnector(
+    method: string,
     action: 'list' | 'pause' | 'resume',
     name: string,
     options: CallOptions,
   ): Promise<ConnectorStatus> {
-    const { connectors } = await this.#connection.call({ call: 'connectors', action, name }, options);
+    const { connectors } = await this.#call(method, { call: 'connectors', action, name }, options);
     const found = connectors.find((connector) => connector.name === name);
     if (found === undefined)
       throw new CallboardError('UNKNOWN_CONNECTOR', `no connector is named ${JSON.stringify(name)}`);
@@ -421,22 +413,19 @@ export class Admin {
 
   /** Returns the node's identity, shard states and storage status. */
   async node(options: CallOptions = {}): Promise<NodeDescription> {
-    checkOptions(this.#connection.reporter, 'admin.node()', options, CALL_OPTIONS);
-    const { call: _, ...node } = await this.#connection.call({ call: 'node' }, options);
+    const { call: _, ...node } = await this.#call('node', { call: 'node' }, options);
     return node;
   }
 
   /** Returns the nodes, partition groups and moves. A standalone node has none. */
   async describeCluster(options: CallOptions = {}): Promise<ClusterStatus> {
-    checkOptions(this.#connection.reporter, 'admin.describeCluster()', options, CALL_OPTIONS);
-    const { call: _, ...status } = await this.#connection.call({ call: 'describeCluster' }, options);
+    const { call: _, ...status } = await this.#call('describeCluster', { call: 'describeCluster' }, options);
     return status;
   }
 
   /** Returns the live actors of every node. */
   async clusterTree(options: CallOptions = {}): Promise<readonly NodeTree[]> {
-    checkOptions(this.#connection.reporter, 'admin.clusterTree()', options, CALL_OPTIONS);
-    return (await this.#connection.call({ call: 'clusterTree' }, options)).nodes;
+    return (await this.#call('clusterTree', { call: 'clusterTree' }, options)).nodes;
   }
 
   /**
@@ -550,6 +539,12 @@ export class Admin {
     if (places.length === 0) return names;
     for (const topic of await this.listTopics(options)) names.set(topic.id, topic.name);
     return names;
+  }
+
+  /** Checks the options of a method that has only those of any call, and sends its request. */
+  #call<R extends Request>(method: string, request: R, options?: CallOptions): Promise<ReplyOf<R['call']>> {
+    checkOptions(this.#connection.reporter, `admin.${method}()`, options, CALL_OPTIONS);
+    return this.#connection.call(request, options);
   }
 }
 

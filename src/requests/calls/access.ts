@@ -25,21 +25,12 @@ import {
   optional,
   struct,
   structOf,
+  type TypeOf,
   text,
 } from '../shapes/shape.ts';
 
 const RULES_PER_REQUEST_MAX = 1_000;
 export const AUDIT_ENTRIES_MAX = 1_000;
-
-export interface UserDescription {
-  readonly name: string;
-  /** Administrators have every right. */
-  readonly admin: boolean;
-  readonly mechanisms: readonly { readonly mechanism: ScramMechanism; readonly iterations: number }[];
-  readonly hasSigningKey: boolean;
-  /** During a rotation: when the previous secrets stop working, in Unix ms. */
-  readonly previousSecretsUntil?: number;
-}
 
 export interface UserOptions {
   readonly password?: string;
@@ -60,23 +51,6 @@ export interface SaltedPassword {
   readonly iterations: number;
   readonly salt: Uint8Array;
   readonly saltedPassword: Uint8Array;
-}
-
-export interface AuditEntry {
-  /** ISO 8601. */
-  readonly time: string;
-  readonly user: string;
-  readonly address: string;
-  readonly operation: string;
-  /** Tells apart what one operation can do, such as `add ban` and `lift ban`. */
-  readonly action?: string;
-  /** `type:name`. Several resources are separated by commas. */
-  readonly resource: string;
-  /** JSON text, which is truncated if it is long. */
-  readonly details?: string;
-  readonly error?: string;
-  /** In a search: the node that has recorded the entry. */
-  readonly node?: number;
 }
 
 export interface MissingNode {
@@ -113,24 +87,35 @@ const rule = struct<AclRule>({
   prefix: flag,
 });
 const ban = struct<Ban>({ type: oneOf('address', 'user'), name: label, until: optional(natural()) });
-const user = struct<UserDescription>({
+const user = structOf({
   name: anyString,
+  /** Administrators have every right. */
   admin: flag,
   hasSigningKey: flag,
+  /** During a rotation: when the previous secrets stop working, in Unix ms. */
   previousSecretsUntil: optional(natural()),
   mechanisms: many(structOf({ mechanism: oneOf(...SCRAM_MECHANISMS), iterations: natural() })),
 });
-const entry = struct<AuditEntry>({
+export interface UserDescription extends TypeOf<typeof user> {}
+
+const entry = structOf({
+  /** ISO 8601. */
   time: anyString,
   user: anyString,
   address: anyString,
   operation: anyString,
+  /** Tells apart what one operation can do, such as `add ban` and `lift ban`. */
   action: optional(anyString),
+  /** `type:name`. Several resources are separated by commas. */
   resource: anyString,
+  /** JSON text, which is truncated if it is long. */
   details: optional(anyString),
   error: optional(anyString),
+  /** In a search: the node that has recorded the entry. */
   node: optional(natural()),
 });
+export interface AuditEntry extends TypeOf<typeof entry> {}
+
 const missingNode = struct<MissingNode>({ node: natural(), reason: oneOf('unreachable', 'outdated') });
 const delegation = struct<DelegationReport>({
   type: oneOf(...DELEGATION_TYPES),

@@ -1,8 +1,6 @@
-/** The calls that describe and change the cluster. A node id of -1 means that there is no such node. */
-import type { Fault } from '../../model/faults.ts';
 import type { NodeId, PartitionId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../../model/limits.ts';
-import { type ClusterNode, type PartitionMove, REPLICAS_MAX, type StorageClass } from '../../model/metadata/cluster.ts';
+import { REPLICAS_MAX } from '../../model/metadata/cluster.ts';
 import type { OperatorCommand } from '../../model/metadata/cluster-commands.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type MoveThrottle, NO_THROTTLE } from '../../model/metadata/throttles.ts';
@@ -28,6 +26,7 @@ import {
 const count = natural();
 const node = natural<NodeId>();
 const nodes = many(node);
+const numbers = many(count);
 const nodeOrNone = integer(-1, Number.MAX_SAFE_INTEGER);
 const partition = natural<PartitionId>();
 
@@ -44,145 +43,94 @@ export const replicaReport = struct<ReplicaReport>({
 
 // ---- status
 
-export interface NodeStatus extends Pick<ClusterNode, 'name' | 'rack' | 'version' | 'state' | 'alive'> {
-  readonly node: number;
-  /** As seen by the responding node. `alive` is the controller's opinion, which is stale without a quorum. */
-  readonly reachable: boolean;
-  /** When the controller found that the node was no longer `alive`, in Unix ms. Absent if that is unknown. */
-  readonly downSince?: number;
-  /** Why a running node cannot do its job. It is then not `alive` if the others can replace it. */
-  readonly impaired?: string;
-  /** The number of files in which the node keeps committed records that the cluster has lost. */
-  readonly setAside?: number;
-  /** From the responding node: the shortest of the last few seconds. Absent for that node, and if it is unknown. */
-  readonly roundTripMs?: number;
-  readonly shards: number;
-  /** Numbers of partitions, including state logs. */
-  readonly leaders: number;
-  readonly replicas: number;
-}
-
-const nodeStatus = struct<NodeStatus>({
-  node,
+const nodeStatus = structOf({
+  node: count,
   name: anyString,
   rack: anyString,
   version: anyString,
   state: oneOf('active', 'draining', 'removing', 'removed'),
   alive: flag,
+  /** As seen by the responding node. `alive` is the controller's opinion, which is stale without a quorum. */
   reachable: flag,
+  /** When the controller found that the node was no longer `alive`, in Unix ms. Absent if that is unknown. */
   downSince: optional(amount),
+  /** Why a running node cannot do its job. It is then not `alive` if the others can replace it. */
   impaired: optional(anyString),
+  /** The number of files in which the node keeps committed records that the cluster has lost. */
   setAside: optional(count),
+  /** From the responding node: the shortest of the last few seconds. Absent for that node, and if it is unknown. */
   roundTripMs: optional(amount),
   shards: count,
+  /** Numbers of partitions, including state logs. */
   leaders: count,
   replicas: count,
 });
+export interface NodeStatus extends TypeOf<typeof nodeStatus> {}
 
-export interface PartitionGroupStatus {
-  readonly group: number;
-  readonly storage: StorageClass;
-  readonly leader: number;
-  readonly epoch: number;
-  /** The wanted replicas. They differ from `members` until a membership change has completed. */
-  readonly replicas: readonly number[];
-  readonly members: readonly number[];
-  readonly inSync: readonly number[];
-  readonly rebuilding: readonly number[];
-  readonly partitions: number;
-  readonly health: 'healthy' | 'under-replicated' | 'unavailable';
-}
-
-const groupStatus = struct<PartitionGroupStatus>({
+const groupStatus = structOf({
   group: count,
   storage: oneOf('fsync', 'interval', 'memory'),
   leader: nodeOrNone,
   epoch: count,
-  replicas: nodes,
-  members: nodes,
-  inSync: nodes,
-  rebuilding: nodes,
+  /** The wanted replicas. They differ from `members` until a membership change has completed. */
+  replicas: numbers,
+  members: numbers,
+  inSync: numbers,
+  rebuilding: numbers,
   partitions: count,
   health: oneOf('healthy', 'under-replicated', 'unavailable'),
 });
+export interface PartitionGroupStatus extends TypeOf<typeof groupStatus> {}
 
-export interface MoveStatus {
+const moveStatus = structOf({
   /** Empty for a state log, whose id is then in `partition`. */
-  readonly topic: string;
-  readonly partition: number;
-  readonly from: readonly number[];
-  readonly to: readonly number[];
-  readonly phase: PartitionMove['phase'] | 'planned';
+  topic: anyString,
+  partition: count,
+  from: numbers,
+  to: numbers,
+  phase: oneOf('planned', 'queued', 'copying', 'joint'),
   /** The fraction of the log's offsets that the slowest destination has stored. */
-  readonly copied: number;
-}
+  copied: amount,
+});
+export interface MoveStatus extends TypeOf<typeof moveStatus> {}
 
-const moves = many(
-  struct<MoveStatus>({
-    topic: anyString,
-    partition: count,
-    from: nodes,
-    to: nodes,
-    phase: oneOf('planned', 'queued', 'copying', 'joint'),
-    copied: amount,
-  }),
-);
+const moves = many(moveStatus);
 
-export interface QuorumReport {
-  readonly controller: number;
-  readonly term: number;
-  /** Index of the last committed entry of the metadata log. */
-  readonly committed: number;
-  readonly at: number;
-  readonly nodes: readonly { readonly node: number; readonly voter: boolean; readonly applied: number }[];
-  /** Set if a rebalance would spread the leaders more evenly over the nodes and their shards. */
-  readonly unbalanced?: boolean;
-}
-
-const quorum = struct<QuorumReport>({
-  controller: node,
+const quorum = structOf({
+  controller: count,
   term: count,
+  /** Index of the last committed entry of the metadata log. */
   committed: count,
   at: amount,
-  nodes: many(struct({ node: count, voter: flag, applied: count })),
+  nodes: many(structOf({ node: count, voter: flag, applied: count })),
+  /** Set if a rebalance would spread the leaders more evenly over the nodes and their shards. */
   unbalanced: optional(flag),
 });
-
-export interface ClusterStatus {
-  readonly cluster: string;
-  /** The responding node. */
-  readonly node: number;
-  /** Why the responding node is out of service. The rest of its answer may then be out of date. */
-  readonly outage?: string;
-  /** Empty on a standalone node. */
-  readonly nodes: readonly NodeStatus[];
-  readonly groups: readonly PartitionGroupStatus[];
-  readonly moves: readonly MoveStatus[];
-  /** Absent if moves are not throttled. */
-  readonly throttles?: readonly MoveThrottle[];
-  /** Absent if no controller responded. */
-  readonly quorum?: QuorumReport;
-  /** Without `quorum`: for how long the responding node has had no controller. The state is at least this old. */
-  readonly staleMs?: number;
-  /** Without `quorum`: the running nodes that have no data. Those that are in `nodes` have lost it. */
-  readonly emptyNodes?: readonly number[];
-}
+export interface QuorumReport extends TypeOf<typeof quorum> {}
 
 const rate = optional(integer(NO_THROTTLE, Number.MAX_SAFE_INTEGER));
 const throttle = { node: optional(integer(1, Number.MAX_SAFE_INTEGER)), send: rate, receive: rate };
 
-const clusterStatus = struct<ClusterStatus>({
+const clusterStatus = structOf({
   cluster: anyString,
-  node,
+  /** The responding node. */
+  node: count,
+  /** Why the responding node is out of service. The rest of its answer may then be out of date. */
   outage: optional(anyString),
+  /** Empty on a standalone node. */
   nodes: many(nodeStatus),
   groups: many(groupStatus),
   moves,
+  /** Absent if moves are not throttled. */
   throttles: optional(many(struct<Omit<MoveThrottle, 'folders'>>(throttle))),
+  /** Absent if no controller responded. */
   quorum: optional(quorum),
+  /** Without `quorum`: for how long the responding node has had no controller. The state is at least this old. */
   staleMs: optional(count),
-  emptyNodes: optional(nodes),
+  /** Without `quorum`: the running nodes that have no data. Those that are in `nodes` have lost it. */
+  emptyNodes: optional(numbers),
 });
+export interface ClusterStatus extends TypeOf<typeof clusterStatus> {}
 
 // ---- changes
 
@@ -229,51 +177,33 @@ function subjectOf(change: ClusterChange, nameOf: (partition: PartitionId) => st
 
 // ---- supervision trees
 
-export interface ActorStatus {
-  readonly name: string;
-  /** Empty for an actor that its shard supervises. */
-  readonly parent: string;
-  readonly state: string;
-  /** What follows a crash. */
-  readonly directive: string;
-  readonly mailbox: number;
-  /** Crashes within the supervision window. */
-  readonly crashes: number;
-}
-
-export interface ShardTree {
-  readonly shard: number;
-  /** At most 100 actors of each kind, the most troubled first. */
-  readonly actors: readonly ActorStatus[];
-  readonly kinds: readonly { readonly kind: string; readonly count: number }[];
-  /** The share of the last 10 to 20 s in which its thread has worked. */
-  readonly loadPercent?: number;
-  /** Set if the shard did not respond. */
-  readonly fault?: Fault;
-}
-
-export interface NodeTree {
-  readonly node: number;
-  readonly name: string;
-  readonly shards: readonly ShardTree[];
-}
-
-const actor = struct<ActorStatus>({
+const actor = structOf({
   name: anyString,
+  /** Empty for an actor that its shard supervises. */
   parent: anyString,
   state: anyString,
+  /** What follows a crash. */
   directive: anyString,
   mailbox: count,
+  /** Crashes within the supervision window. */
   crashes: count,
 });
-const shardTree = struct<ShardTree>({
+export interface ActorStatus extends TypeOf<typeof actor> {}
+
+const shardTree = structOf({
   shard: count,
+  /** At most 100 actors of each kind, the most troubled first. */
   actors: many(actor),
-  kinds: many(struct({ kind: anyString, count })),
+  kinds: many(structOf({ kind: anyString, count })),
+  /** Set if the shard did not respond. */
   fault: optional(faultShape),
+  /** The share of the last 10 to 20 s in which its thread has worked. */
   loadPercent: optional(count),
 });
-const nodeTree = struct<NodeTree>({ node, name: anyString, shards: many(shardTree) });
+export interface ShardTree extends TypeOf<typeof shardTree> {}
+
+const nodeTree = structOf({ node: count, name: anyString, shards: many(shardTree) });
+export interface NodeTree extends TypeOf<typeof nodeTree> {}
 
 // ---- routes
 

@@ -4,50 +4,17 @@ import type { ListenerStatus } from '../../model/listeners.ts';
 import { call, internalCall, type NoFields } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
 import { anyInteger } from '../shapes/common.ts';
-import { anyString, flag, list, natural, oneOf, optional, struct, structOf } from '../shapes/shape.ts';
+import { anyString, flag, list, natural, oneOf, optional, struct, structOf, type TypeOf } from '../shapes/shape.ts';
 
-export interface NodeDescription {
-  readonly version: string;
-  readonly node: number;
-  readonly cluster: string;
-  readonly startedAt: Timestamp;
-  readonly shards: readonly {
-    readonly shard: number;
-    readonly incarnation: number;
-    readonly state: 'running' | 'starting';
-  }[];
-  readonly topics: number;
-  readonly partitions: number;
-  /** The listeners of all protocols. */
-  readonly listeners?: readonly ListenerStatus[];
-  /** Why this cluster node is out of service. */
-  readonly outage?: string;
-  /** Why it leads only the partitions that no other node can. */
-  readonly impaired?: string;
-  /** How far the machine's clock is ahead of the broker's time. Absent up to a second. */
-  readonly clockSkewMs?: number;
-  /** When the certificates in use expire, by the setting that names their file. Absent without TLS. */
-  readonly certificates?: readonly { readonly setting: string; readonly expiresAt: number }[];
-  readonly storage: {
-    readonly folder: string;
-    readonly direct: boolean;
-    readonly freeBytes: number;
-    readonly totalBytes: number;
-    readonly refusingWrites: boolean;
-    /** How long the latest durable writes took on the slowest shard, rounded up. Absent after a minute without one. */
-    readonly writeMs?: number;
-    /** How long a write has been hanging. Absent while the disk completes its writes. */
-    readonly stallMs?: number;
-  };
-}
-
-const storage = struct<NodeDescription['storage']>({
+const storage = structOf({
   folder: anyString,
   direct: flag,
   freeBytes: natural(),
   totalBytes: natural(),
   refusingWrites: flag,
+  /** How long the latest durable writes took on the slowest shard, rounded up. Absent after a minute without one. */
   writeMs: optional(natural()),
+  /** How long a write has been hanging. Absent while the disk completes its writes. */
   stallMs: optional(natural()),
 });
 const listener = struct<ListenerStatus>({
@@ -58,21 +25,27 @@ const listener = struct<ListenerStatus>({
   error: optional(anyString),
 });
 
-const description = struct<NodeDescription>({
+const description = structOf({
   version: anyString,
   node: natural(),
   cluster: anyString,
-  startedAt: natural(),
+  startedAt: natural<Timestamp>(),
   shards: list(structOf({ shard: natural(), incarnation: natural(), state: oneOf('running', 'starting') }), 4_096),
   topics: natural(),
   partitions: natural(),
   storage,
+  /** The listeners of all protocols. */
   listeners: optional(list(listener, 256)),
+  /** Why this cluster node is out of service. */
   outage: optional(anyString),
+  /** Why it leads only the partitions that no other node can. */
   impaired: optional(anyString),
+  /** How far the machine's clock is ahead of the broker's time. Absent up to a second. */
   clockSkewMs: optional(anyInteger),
+  /** When the certificates in use expire, by the setting that names their file. Absent without TLS. */
   certificates: optional(list(structOf({ setting: anyString, expiresAt: natural() }), 256)),
 });
+export interface NodeDescription extends TypeOf<typeof description> {}
 
 export const nodeCalls = {
   node: call({ kind: 18, effect: 'read', needs: onCluster('describe'), request: {}, reply: description }),

@@ -1,13 +1,13 @@
 /** The calls that look up, describe and change topics. */
 import type { Principal } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
-import type { NodeId, Offset, PartitionId, PartitionIndex, TopicId } from '../../model/ids.ts';
+import type { NodeId, PartitionId, PartitionIndex, TopicId } from '../../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type ConfigTextChange, TOPIC_SETTING_NAMES, type Topic } from '../../model/topics/topic.ts';
 import { call, destructiveCall, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, onTopic } from '../needs.ts';
-import { many, pair, partitionCount, topic, topicId, topicName } from '../shapes/common.ts';
+import { many, offset, pair, partitionCount, topic, topicId, topicName } from '../shapes/common.ts';
 import {
   anyString,
   byField,
@@ -20,28 +20,11 @@ import {
   optional,
   struct,
   structOf,
+  type TypeOf,
   topicSettings,
   type ValueOf,
 } from '../shapes/shape.ts';
 import { replicaReport } from './cluster.ts';
-
-export interface PartitionReport {
-  readonly partition: PartitionIndex;
-  readonly id: PartitionId;
-  readonly begin: Offset;
-  /** Last stable offset. */
-  readonly end: Offset;
-  /** Records before this offset are fsynced on this node. */
-  readonly durable: Offset;
-  /** Log end offset. */
-  readonly appended: Offset;
-  /** On request, if the partition has records: the first offset that any group, queue or session still needs. */
-  readonly unconsumed?: Offset;
-  readonly bytes: number;
-  readonly segments: number;
-  /** Inclusive offset ranges that are corrupt on disk. */
-  readonly damaged: readonly (readonly [Offset, Offset])[];
-}
 
 export interface TopicDescription {
   readonly topic: Topic;
@@ -52,18 +35,24 @@ export interface TopicDescription {
   readonly partitions: readonly (PartitionReport | { readonly partition: PartitionIndex; readonly fault: Fault })[];
 }
 
-const report = struct<PartitionReport>({
-  partition: natural(),
-  id: natural(),
-  begin: natural(),
-  end: natural(),
-  durable: natural(),
-  appended: natural(),
-  unconsumed: optional(natural()),
+const report = structOf({
+  partition: natural<PartitionIndex>(),
+  id: natural<PartitionId>(),
+  begin: offset,
+  /** Last stable offset. */
+  end: offset,
+  /** Records before this offset are fsynced on this node. */
+  durable: offset,
+  /** Log end offset. */
+  appended: offset,
+  /** On request, if the partition has records: the first offset that any group, queue or session still needs. */
+  unconsumed: optional(offset),
   bytes: natural(),
   segments: natural(),
-  damaged: many(pair(natural<Offset>())),
+  /** Inclusive offset ranges that are corrupt on disk. */
+  damaged: many(pair(offset)),
 });
+export interface PartitionReport extends TypeOf<typeof report> {}
 
 /** What a change of a topic and its preview have in common. */
 export const topicChange = {

@@ -2,41 +2,30 @@
 import { byAction, destructiveCall } from '../call.ts';
 import { loginOnly } from '../needs.ts';
 import { undoId } from '../shapes/impact.ts';
-import { anyString, flag, list, natural, oneOf, optional, struct } from '../shapes/shape.ts';
+import { anyString, flag, list, natural, oneOf, optional, structOf, type TypeOf } from '../shapes/shape.ts';
 
-/** A deletion, purge, reset or shortened retention that can be taken back. */
-export interface Undoable {
+const undoable = structOf({
   /** The argument of `apply` and `forget`. */
-  readonly id: string;
-  /** The command that would be taken back, such as `topic delete` or `queue purge`. */
-  readonly action: string;
-  /** The name of the topic, queue, group or setting. */
-  readonly subject: string;
-  /** When the action was carried out, in ms since 1970. */
-  readonly at: number;
-  /** When the entry expires, in ms since 1970. It is given up earlier if the broker needs the room. */
-  readonly until: number;
-  /** Who carried the action out, if the cluster has accounts. */
-  readonly user?: string;
-  /** How many messages are kept. */
-  readonly messages: number;
-  /** An estimate of the disk space that is kept, for one replica. */
-  readonly bytes: number;
-  /** An undo was interrupted, and has to be repeated. */
-  readonly isApplying?: boolean;
-}
-
-const undoable = struct<Undoable>({
   id: anyString,
+  /** The command that would be taken back, such as `topic delete` or `queue purge`. */
   action: anyString,
+  /** The name of the topic, queue, group or setting. */
   subject: anyString,
+  /** When the action was carried out, in ms since 1970. */
   at: natural(),
+  /** When the entry expires, in ms since 1970. It is given up earlier if the broker needs the room. */
   until: natural(),
+  /** Who carried the action out, if the cluster has accounts. */
   user: optional(anyString),
+  /** How many messages are kept. */
   messages: natural(),
+  /** An estimate of the disk space that is kept, for one replica. */
   bytes: natural(),
+  /** An undo was interrupted, and has to be repeated. */
   isApplying: optional(flag),
 });
+/** A deletion, purge, reset or shortened retention that can be taken back. */
+export interface Undoable extends TypeOf<typeof undoable> {}
 
 export const undoCalls = {
   undo: destructiveCall({
