@@ -5,8 +5,9 @@ import type { Allowance } from '../../src/model/access/access.ts';
 import { accountOf } from '../../src/model/budgets/usage.ts';
 import { mayBeOwned } from '../../src/model/components/components.ts';
 import { groupRefusal, resetMetadata } from '../../src/model/components/ownership.ts';
-import type { Fault, FaultCode, Result } from '../../src/model/faults.ts';
+import type { Fault, Result } from '../../src/model/faults.ts';
 import { GROUP_PARTITIONS } from '../../src/model/ids.ts';
+import { isDestructive } from '../../src/requests/request.ts';
 import {
   type CoordinatorRequest,
   type CoordinatorResponse,
@@ -55,24 +56,14 @@ export function groupCall(context: RequestContext, request: GroupRequest, done: 
   else askGroupCoordinator(context, coordinator, markedAsReset(context, request), waitOf(request), respondTo(done));
 }
 
-/** The calls that a running component's group refuses. A consumer would retry GROUP_NOT_EMPTY for ever. */
-const OWNED_CALLS: Partial<Record<GroupRequest['call'], FaultCode>> = {
-  resetGroup: 'GROUP_NOT_EMPTY',
-  deleteGroup: 'GROUP_NOT_EMPTY',
-  dropOffsets: 'GROUP_NOT_EMPTY',
-  heartbeat: 'GROUP_DENIED',
-  joinGroup: 'GROUP_DENIED',
-  keepAlive: 'GROUP_DENIED',
-  commit: 'GROUP_DENIED',
-  commitOffsets: 'GROUP_DENIED',
-  commitInTransaction: 'GROUP_DENIED',
-};
+/** The calls of consumers that a running component's group refuses. They would retry GROUP_NOT_EMPTY for ever. */
+const CONSUMER_CALLS = ['heartbeat', 'joinGroup', 'keepAlive', 'commit', 'commitOffsets', 'commitInTransaction'];
 
 /** A component's own commits go straight to the coordinator. A member that joined while it was paused may leave. */
 function ownerRefusal({ metadata }: RequestContext, request: Exclude<GroupRequest, ListRequest>): Fault | null {
-  const code = OWNED_CALLS[request.call];
-  if (code === undefined || (request.call === 'heartbeat' && request.epoch < 0)) return null;
-  return groupRefusal(metadata.documents, request.group, code);
+  if (isDestructive(request)) return groupRefusal(metadata.documents, request.group, 'GROUP_NOT_EMPTY');
+  if (!CONSUMER_CALLS.includes(request.call) || (request.call === 'heartbeat' && request.epoch < 0)) return null;
+  return groupRefusal(metadata.documents, request.group, 'GROUP_DENIED');
 }
 
 /** Any commit for a connector that arrives here is an operator's. */
