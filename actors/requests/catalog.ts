@@ -3,8 +3,10 @@
 import { denyIndirect, mappingRights, recordedUser } from '../../src/core/access/indirect.ts';
 import type { Keeping } from '../../src/core/catalog/kept-topics.ts';
 import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
+import { CONDITION_UNSUPPORTED } from '../../src/model/metadata/versions.ts';
 import { isStateTopic } from '../../src/model/mirror/link.ts';
 import { addsMapping, type TopicEnds } from '../../src/model/topics/mapping-starts.ts';
 import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
@@ -70,7 +72,8 @@ export function changeTopic(context: RequestContext, request: ChangeRequest, don
     refuse(done, fault('INVALID_REPLICATION_FACTOR', `replicas is ${replicas}, but this is a standalone node`));
     return;
   }
-  if (request.call === 'deleteTopic' && !request.validateOnly)
+  if ('ifVersion' in request && !supports(context.metadata.cluster, 'conditions')) refuse(done, CONDITION_UNSUPPORTED);
+  else if (request.call === 'deleteTopic' && !request.validateOnly)
     runTask(keepingOf(context, request), (keep) => submit(context, request, done, keep && { keep }));
   else if (request.call !== 'alterTopic' || request.validateOnly || !namesMapping(request))
     submit(context, request, done);
@@ -174,8 +177,10 @@ function changeOf(request: ChangeRequest): CatalogCall {
       return { ...(fields as Omit<RequestOf<'createTopic'>, 'call'>), type: 'create', onDemand: false };
     case 'alterTopic':
       return { ...(fields as Omit<RequestOf<'alterTopic'>, 'call'>), type: 'alter' };
-    case 'deleteTopic':
-      return { type: 'remove', name: request.name, validateOnly: request.validateOnly === true };
+    case 'deleteTopic': {
+      const { name, validateOnly = false, ifVersion } = request;
+      return { type: 'remove', name, validateOnly, ...(ifVersion && { ifVersion }) };
+    }
   }
 }
 

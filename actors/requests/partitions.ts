@@ -5,8 +5,10 @@
 
 import type { Refused, Unnumbered } from '../../runtime/ask.ts';
 import type { Fault, Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
+import { topicVersion } from '../../src/model/metadata/versions.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { PartitionReport } from '../../src/requests/calls/topics.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
@@ -169,8 +171,9 @@ function describePartitions(context: RequestContext, topic: Topic, then: Done): 
   if (done === null) return;
   const { metadata, redirects } = context;
   const placement = topic.partitions.flatMap((id) => replicasOf(metadata.cluster, id) ?? []);
+  const version = supports(metadata.cluster, 'conditions') && { version: topicVersion(topic) };
   const settle = gather<ReplyOf<'describeTopic'>['partitions'][number]>(topic.partitions.length, (partitions) =>
-    done({ call: 'describeTopic', topic, partitions, ...(metadata.clustered ? { placement } : {}) }, NO_HOLDS),
+    done({ call: 'describeTopic', topic, partitions, ...version, ...(metadata.clustered && { placement }) }, NO_HOLDS),
   );
   topic.partitions.forEach((id, index) => {
     const partition = index as PartitionIndex;

@@ -3,7 +3,9 @@
 import { shortCrc32c } from '../../src/base/crc.ts';
 import { delegationOf, onTopic } from '../../src/core/access/indirect.ts';
 import { ok, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { CONDITION_UNSUPPORTED } from '../../src/model/metadata/versions.ts';
 import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
 import { BatchBuilder } from '../../src/records/batch-builder.ts';
 import { Records } from '../../src/records/record.ts';
@@ -31,7 +33,8 @@ import {
 } from './request-context.ts';
 
 export function schedulingCall(context: RequestContext, request: SchedulingRequest, done: Done): void {
-  if (request.call === 'claimChecks')
+  if ('ifVersion' in request && !supports(context.metadata.cluster, 'conditions')) refuse(done, CONDITION_UNSUPPORTED);
+  else if (request.call === 'claimChecks')
     claimChecks(context, { ...request, principal: context.principal?.() ?? request.principal }, done);
   else if (request.call === 'countScheduled') countScheduled(context, request, done);
   else if (request.call === 'listScheduled' && mayHaveGuests(request)) listBoth(context, request, done);

@@ -1,9 +1,21 @@
 /** Reads the node's settings, and stores changes of the live ones in the metadata log. */
 
-import { fault } from '../../src/model/faults.ts';
-import { SETTINGS_DOCUMENTS, type SettingsPlan } from '../../src/model/metadata/live-settings.ts';
+import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
+import {
+  SETTINGS_DOCUMENTS,
+  type SettingsPlan,
+  type SettingValue,
+  topicDefaultOf,
+} from '../../src/model/metadata/live-settings.ts';
+import {
+  CONDITION_UNSUPPORTED,
+  defaultVersion,
+  documentVersion,
+  versionConflict,
+} from '../../src/model/metadata/versions.ts';
 import { undoEntry } from '../../src/model/operations/undo.ts';
-import { namesOf } from '../../src/model/topics/topic-defaults.ts';
+import { type AlteredDefaults, namesOf } from '../../src/model/topics/topic-defaults.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import type { CatalogReply } from '../messaging/ask-catalog.ts';
 import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
@@ -20,10 +32,14 @@ export function settingsCall(
   if (settings === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no settings'));
   else if (asked.call === 'settings')
     askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
-      done({ call: 'settings', settings: settings.report(altered) }, NO_HOLDS),
+      done(
+        { call: 'settings', settings: settings.report(altered).map((one) => withVersion(context, altered, one)) },
+        NO_HOLDS,
+      ),
     );
   else {
-    const plan = settings.plan(asked.changes);
+    const planned = settings.plan(asked.changes);
+    const plan = planned.ok ? withCondition(context, planned.value, asked) : planned;
     if (!plan.ok) refuse(done, plan.fault);
     else
       alterDefaults(context, plan.value, asked, done, () =>
@@ -32,11 +48,35 @@ export function settingsCall(
   }
 }
 
+function withVersion({ metadata }: RequestContext, altered: AlteredDefaults, setting: SettingValue): SettingValue {
+  if (setting.applies === 'restart' || !supports(metadata.cluster, 'conditions')) return setting;
+  const name = topicDefaultOf(setting.key);
+  const document = metadata.documents.get(SETTINGS_DOCUMENTS, setting.key);
+  return { ...setting, version: name === null ? documentVersion(document) : defaultVersion(altered, name) };
+}
+
+/** Makes the write of a document conditional. The catalog compares the version of a topic default itself. */
+function withCondition(
+  { metadata }: RequestContext,
+  plan: SettingsPlan,
+  { changes, ifVersion }: RequestOf<'alterSettings'>,
+): Result<SettingsPlan> {
+  if (ifVersion === undefined) return ok(plan);
+  if (changes.length !== 1) return failed('INVALID_REQUEST', `ifVersion needs one change, got ${changes.length}`);
+  if (!supports(metadata.cluster, 'conditions')) return { ok: false, fault: CONDITION_UNSUPPORTED };
+  const [write] = plan.writes;
+  if (write === undefined) return ok(plan);
+  const document = metadata.documents.get(SETTINGS_DOCUMENTS, write.key);
+  const conflict = versionConflict(write.key, documentVersion(document), ifVersion);
+  if (conflict !== null) return { ok: false, fault: conflict };
+  return ok({ ...plan, writes: [{ ...write, ifVersion: document?.version ?? 0 }] });
+}
+
 /** Comes first, because only the catalog can validate topic defaults. */
 function alterDefaults(
   context: RequestContext,
   { defaults: settings }: SettingsPlan,
-  { validateOnly = false, undo }: RequestOf<'alterSettings'>,
+  { validateOnly = false, undo, ifVersion }: RequestOf<'alterSettings'>,
   done: Done,
   then: () => void,
 ): void {
@@ -45,7 +85,7 @@ function alterDefaults(
       context,
       {
         type: 'alterDefaults',
-        change: { scope, settings: changed },
+        change: { scope, settings: changed, ...(ifVersion && scope === 'all' && { ifVersion }) },
         validateOnly,
         ...(undo && !undoEntry(context.metadata.documents, undo) && { undo }),
       },

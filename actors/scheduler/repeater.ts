@@ -16,6 +16,7 @@ import { type Fault, failed, fault, ok, type Result } from '../../src/model/faul
 import { id, type PartitionIndex } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import { contentBytes, type MessageContent } from '../../src/model/message.ts';
+import { alreadyExists } from '../../src/model/metadata/versions.ts';
 import {
   type NextTick,
   REPEAT_HEADER,
@@ -86,12 +87,13 @@ export class Repeater {
 
   put(ask: RequestOf<'repeat'>, topic: Topic): Outcome {
     const { schedule, services } = this.#tenure;
-    const { call, name, partition, batch, delegation, topic: _, ...timing } = ask;
+    const { call, name, partition, batch, delegation, ifVersion, topic: _, ...timing } = ask;
     const content = this.#admit(ask, topic);
     if (!content.ok) return content;
     const next = this.#compile(timing);
     if (!next.ok) return next;
     const current = schedule.repeats.get(ask);
+    if (current && ifVersion) return { ok: false, fault: alreadyExists(`repeating message ${quoteShort(name)}`) };
     const nextAt = current && isSameTiming(current.timing, timing) ? current.nextAt : next.value(this.#now);
     if (nextAt === null)
       return failed('INVALID_REQUEST', `cron ${quoteShort(timing.cron ?? '')} matches no future time`);

@@ -10,6 +10,7 @@ import { CallboardError } from '../client/errors.ts';
 import { CLUSTER } from '../model/access/access.ts';
 import type { Impact } from '../model/operations/impact.ts';
 import type { Broker } from './broker.ts';
+import { ifVersionOf } from './conditions.ts';
 import type { Core } from './core.ts';
 import { type Run, runOf } from './dry-run.ts';
 import { schemaError } from './errors.ts';
@@ -53,6 +54,8 @@ type AddRoute = <Path extends string, Query extends TProperties, Body extends TP
     readonly session: Session;
     /** For a route that has the field `dryRun`. */
     readonly run: Run;
+    /** For a route whose `headers` have a condition. */
+    readonly ifVersion: string | undefined;
     readonly request: FastifyRequest;
     readonly reply: FastifyReply;
   }) => Promise<unknown>,
@@ -167,6 +170,7 @@ export class Api {
             query: given.query,
             body: given.body,
             run: runOf(request, reply, given.query.dryRun === true || given.body.dryRun === true),
+            ifVersion: ifVersionOf(request, route.headers),
             session: this.#sessions.get(request) as Session,
             request,
             reply,

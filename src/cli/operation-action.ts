@@ -1,6 +1,8 @@
 /** The common shape of the destructive commands: `--dry-run`, one connection, and the printed impact. */
+
 import type { Command } from 'commander';
 import type { Client } from '../client/client.ts';
+import { conditionOf, type VersionOption } from '../client/network/call.ts';
 import type { DestructiveOptions } from '../client/operation.ts';
 import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from './client.ts';
@@ -14,6 +16,8 @@ export type OperationWork = (
   impact: () => Impact,
 ) => Promise<Omit<Outcome, 'impact'> & Partial<Outcome>>;
 
+export const IF_VERSION = ['--if-version <version>', 'refuse if the version is no longer this one'] as const;
+
 /** Runs the work and prints its outcome. */
 async function runOperation(
   context: CommandContext,
@@ -26,7 +30,12 @@ async function runOperation(
   const onImpact = (reported: Impact): void => {
     impact = reported;
   };
-  const outcome = await work(client, { ...limits, dryRun: self.opts<DryRunOption>().dryRun, onImpact }, () => impact);
+  const options = self.opts<DryRunOption & VersionOption>();
+  const outcome = await work(
+    client,
+    { ...limits, dryRun: options.dryRun, ...conditionOf(options), onImpact },
+    () => impact,
+  );
   printOutcome(context, self, { impact, ...outcome });
 }
 

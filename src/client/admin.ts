@@ -28,11 +28,13 @@ import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { CallOptions } from './network/call.ts';
+import { conditionOf, type VersionOption } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { type DestructiveOptions, limitsOf, operate } from './operation.ts';
 import {
   advice,
   CALL_OPTIONS,
+  CONDITIONAL_OPTIONS,
   callOptions,
   checkOptions,
   DESTRUCTIVE_OPTIONS,
@@ -106,6 +108,8 @@ export interface TopicChange extends CallOptions {
   readonly settings?: WithUnits<TopicSettings>;
 }
 
+export interface TopicAlteration extends TopicChange, DestructiveOptions, VersionOption {}
+
 /** Ignoring one of these would leave a topic that keeps less data, or fewer copies, than the caller asked for. */
 const PROTECTS_DATA = /retention|cleanup|replicas|durability|engine|unconsumed|tiered|archive|compaction/i;
 const TOPIC_RULES = {
@@ -119,9 +123,9 @@ const TOPIC_RULES = {
   guarded: ['settings'],
 };
 const CREATE_TOPIC_OPTIONS = callOptions('partitions settings ifNotExists', TOPIC_RULES);
-const ALTER_TOPIC_OPTIONS = destructiveOptions('partitions settings', {
+const ALTER_TOPIC_OPTIONS = destructiveOptions('partitions settings ifVersion', {
   ...TOPIC_RULES,
-  guarded: ['settings', 'dryRun'],
+  guarded: ['settings', 'dryRun', 'ifVersion'],
 });
 const SET_ASIDE_OPTIONS = callOptions('topic partition dryRun', { strict: true });
 
@@ -165,23 +169,25 @@ export class Admin {
   }
 
   /** Changes settings or adds partitions. The partition count cannot be reduced. */
-  alterTopic(name: string, options: TopicChange & DestructiveOptions & { readonly dryRun?: false }): Promise<Topic>;
+  alterTopic(name: string, options: TopicAlteration & { readonly dryRun?: false }): Promise<Topic>;
   /** With `dryRun`, changes nothing, and returns how many messages the new settings would delete at once, and for whom. */
-  alterTopic(name: string, options: TopicChange & DestructiveOptions & { readonly dryRun: true }): Promise<Impact>;
-  alterTopic(name: string, options: TopicChange & DestructiveOptions): Promise<Topic | Impact>;
-  async alterTopic(name: string, options: TopicChange & DestructiveOptions): Promise<Topic | Impact> {
+  alterTopic(name: string, options: TopicAlteration & { readonly dryRun: true }): Promise<Impact>;
+  alterTopic(name: string, options: TopicAlteration): Promise<Topic | Impact>;
+  async alterTopic(name: string, options: TopicAlteration): Promise<Topic | Impact> {
     checkOptions(this.#connection.reporter, 'admin.alterTopic()', options, ALTER_TOPIC_OPTIONS);
     const { partitions, settings } = options;
     const change = { name, settings: withoutUnits(settings), ...(partitions !== undefined && { partitions }) };
-    const { topic, impact } = await operate(this.#connection, { call: 'alterTopic', ...change }, options, true);
+    const request = { call: 'alterTopic', ...change, ...conditionOf(options) } as const;
+    const { topic, impact } = await operate(this.#connection, request, options, true);
     this.#topics.forget(name);
     return options.dryRun ? impact : topic;
   }
 
   /** Deletes the topic with all its messages, and returns how many that drops, and for whom. */
-  async deleteTopic(name: string, options: DestructiveOptions = {}): Promise<Impact> {
-    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, LENIENT_DESTRUCTIVE_OPTIONS);
-    const { impact } = await operate(this.#connection, { call: 'deleteTopic', name }, options, true);
+  async deleteTopic(name: string, options: DestructiveOptions & VersionOption = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'admin.deleteTopic()', options, CONDITIONAL_OPTIONS);
+    const request = { call: 'deleteTopic', name, ...conditionOf(options) } as const;
+    const { impact } = await operate(this.#connection, request, options, true);
     this.#topics.forget(name);
     return impact;
   }

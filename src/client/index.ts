@@ -58,6 +58,7 @@ export {
   type GroupPartition,
   type PartitionOffset,
   type ResetPartition,
+  type TopicAlteration,
   type TopicChange,
 } from './admin.ts';
 export { type BusinessConsumerOptions, BusinessId, type BusinessIdOptions } from './business/business-id.ts';
@@ -99,6 +100,7 @@ export { UnrecoverableError } from './jobs/unrecoverable.ts';
 export type { Deduplication, Message, OutgoingMessage, Payload, Sent, TopicPartition } from './message.ts';
 export type { MirrorAdmin, MirrorCallOptions } from './mirrors.ts';
 export { parseServer } from './network/address.ts';
+export type { VersionOption } from './network/call.ts';
 export type { DestructiveOptions } from './operation.ts';
 export type { Duration } from './options.ts';
 export {

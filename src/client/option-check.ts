@@ -53,6 +53,7 @@ export const destructiveOptions = (names = '', rules: Omit<OptionRules, 'names'>
 export const DESTRUCTIVE_OPTIONS = destructiveOptions();
 /** For a method that has always tolerated unknown options. */
 export const LENIENT_DESTRUCTIVE_OPTIONS = destructiveOptions('', { guarded: ['dryRun'] });
+export const CONDITIONAL_OPTIONS = destructiveOptions('ifVersion', { guarded: ['dryRun', 'ifVersion'] });
 
 const lookUp = (table: Advice | undefined, name: string): string | undefined =>
   table !== undefined && Object.hasOwn(table, name) ? table[name] : undefined;

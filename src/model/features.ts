@@ -12,6 +12,8 @@ export const FOLDER_FORMAT = 10;
 const FEATURES = {
   /** The previous release would ignore the fields with which nodes ask each other to keep messages. */
   safeDefaults: 11,
+  /** Its controller and schedulers would ignore `ifVersion`. */
+  conditions: 11,
 } as const;
 
 /** Whether every node of the cluster has the feature. */

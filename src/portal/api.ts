@@ -41,7 +41,13 @@ export function withQuery(url: string, parameters: object): string {
 /** What the latest dry run has seen. It goes with the same request when the user confirms that, and only once. */
 let lastDryRun: { readonly request: string; readonly seen: string } | undefined;
 
-export async function request<T>(method: string, url: string, body?: unknown, signal?: AbortSignal): Promise<T> {
+export async function request<T>(
+  method: string,
+  url: string,
+  body?: unknown,
+  signal?: AbortSignal,
+  condition?: object,
+): Promise<T> {
   const token = sessionStorage.getItem('token');
   const isDryRun = /[?&]dryRun=true/.test(url) || Object(body).dryRun === true;
   const identity = JSON.stringify([method, url.replace(/[?&]dryRun=true/, ''), { ...Object(body), dryRun: undefined }]);
@@ -55,6 +61,7 @@ export async function request<T>(method: string, url: string, body?: unknown, si
       ...(body !== undefined && { 'content-type': 'application/json' }),
       ...(token && { authorization: `Bearer ${token}` }),
       ...(seen && { 'callboard-seen': seen }),
+      ...condition,
     },
   }).catch(() => {
     throw new RequestError(0, { message: 'The node cannot be reached.' });
@@ -73,6 +80,14 @@ export async function request<T>(method: string, url: string, body?: unknown, si
     .catch(() => ({ message: `The request failed with status ${response.status}.` }));
   throw new RequestError(response.status, failure.error ?? failure);
 }
+
+/** The request of a Create dialog, which never replaces an object. */
+export const createNew = (method: string, url: string, body: object) =>
+  request(method, url, body, undefined, { 'if-none-match': '*' });
+
+/** The request of an Edit dialog. It is refused if the object has changed since the dialog opened. */
+export const editSeen = (method: string, url: string, body: object, { version }: { version?: string }) =>
+  request(method, url, body, undefined, version ? { 'if-match': `"${version}"` } : {});
 
 /** Sends a request as a dry run. A node that has none for the route refuses it. */
 export const dryRun = (method: string, url: string, body?: object): Promise<{ impact?: Impact }> =>

@@ -157,6 +157,9 @@ export const internalDestructiveCall = <Q, R = NoFields>(
 /** A change that applications make as part of their work, and that is safe to repeat. */
 export const ROUTINE = { effect: 'change', audit: false, retry: 'safe' } as const;
 
+/** The retry of a conditional change would conflict with its own first attempt. */
+export const retryUnlessConditional = (r: object): Retry => ('ifVersion' in r ? 'never' : 'safe');
+
 /** A rule of a call that has several actions. The compiler demands a value for each of them. */
 export const byAction =
   <A extends string, T>(values: Readonly<Record<NoInfer<A>, T>>) =>

@@ -9,6 +9,7 @@ import { stateRefusal } from '../../../src/model/components/ownership.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import type { PartitionIndex } from '../../../src/model/ids.ts';
 import type { Documents } from '../../../src/model/metadata/documents.ts';
+import { ABSENT, documentVersion, versionConflict } from '../../../src/model/metadata/versions.ts';
 import { JOB_DELAY_MS_MAX } from '../../../src/model/queues/job.ts';
 import { limitedTopicsOf } from '../../../src/model/queues/kept-jobs.ts';
 import {
@@ -49,6 +50,8 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
     refuse(done, fault('UNAVAILABLE', 'the metadata is loading'));
     return;
   }
+  const conflict = 'ifVersion' in request && conflictOf(documents, request);
+  if (conflict) return void refuse(done, conflict);
   switch (request.call) {
     case 'receive':
       receive(context, request, done);
@@ -78,7 +81,11 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
           : [definitionOf(documents, request.name)];
       const delayMsMax = context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX;
       // The 0.6.0 client takes the presence of both fields for capability flags.
-      const owned = request.name !== undefined && { ownedJobs: { delayMsMax }, jobQuestions: true };
+      const owned = request.name !== undefined && {
+        ownedJobs: { delayMsMax },
+        jobQuestions: true,
+        version: versionOf(documents, request.name),
+      };
       const now = Math.floor(context.now());
       done({ call: request.call, definitions: definitions.map(withoutUser), now, ...owned }, NO_HOLDS);
       break;
@@ -88,7 +95,7 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
       else
         keepDeadLetters(context, request.name, done, () =>
           runTask(keepDefinition(context, request.name, request.undo), (undo) =>
-            undo.ok ? drop(context, request.name, undo.value, done) : refuse(done, undo.fault),
+            undo.ok ? drop(context, request, undo.value, done) : refuse(done, undo.fault),
           ),
         );
       break;
@@ -101,6 +108,13 @@ export function namedQueueCall(context: RequestContext, request: NamedQueueReque
 }
 
 const withoutUser = ({ runAs: _, ...definition }: QueueDefinition): QueueDefinition => definition;
+
+const versionOf = (documents: Documents, name: string): string =>
+  definitionOf(documents, name).kind === 'unused' ? ABSENT : documentVersion(documents.get(QUEUE_DOCUMENTS, name));
+
+/** Checked before any side effect, and again for each attempt to write the definition, which is a compare-and-set. */
+const conflictOf = (documents: Documents, { name, ifVersion }: RequestOf<'defineQueue' | 'dropQueue'>): Fault | null =>
+  versionConflict(`queue ${name}`, versionOf(documents, name), ifVersion);
 
 type Sources = readonly (string | undefined)[];
 
@@ -148,6 +162,8 @@ function define(
   const { name } = request;
   const before = definitionOf(context.metadata.documents, name);
   const decide = (): Result<QueueDefinition | null> => {
+    const conflict = conflictOf(context.metadata.documents, request);
+    if (conflict !== null) return { ok: false, fault: conflict };
     const current = definitionOf(context.metadata.documents, name);
     const next = redefine(current, request);
     if (!next.ok) return next;
@@ -242,12 +258,16 @@ function takenOutcomeName(documents: Documents, { name, kind, settings }: QueueD
 }
 
 /** The definition goes first, so that consumers stop declaring parts. Repeating the request finishes an interrupted one. */
-function drop(context: RequestContext, name: string, undo: string | undefined, done: Done): void {
+function drop(context: RequestContext, request: RequestOf<'dropQueue'>, undo: string | undefined, done: Done): void {
+  const { name } = request;
   const existed = definitionOf(context.metadata.documents, name).kind !== 'unused';
   updateDocument(
     context,
     { namespace: QUEUE_DOCUMENTS, key: name },
-    () => ok(null),
+    () => {
+      const conflict = conflictOf(context.metadata.documents, request);
+      return conflict === null ? ok(null) : { ok: false, fault: conflict };
+    },
     done,
     () =>
       withParts(context, { name, dropsDormant: { undo } }, done, (parts) => {

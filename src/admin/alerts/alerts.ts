@@ -3,6 +3,8 @@
  * recorded by compare-and-set before it is sent. It therefore happens once per cluster, also across a failover. A
  * standalone node whose disk hangs keeps the documents in memory meanwhile, so that it can report that disk.
  */
+import { CallboardError } from '../../client/errors.ts';
+import { ABSENT, versionConflict } from '../../model/metadata/versions.ts';
 import type { Broker } from '../broker.ts';
 import type { Sampler } from '../monitoring/sampler.ts';
 import { AlertEvaluator, type AlertEvent, type AlertState } from './evaluator.ts';
@@ -43,8 +45,18 @@ export class Alerts {
     return [...new Map([...DEFAULT_RULES, ...stored].map((rule) => [rule.name, rule])).values()];
   }
 
-  async setRule(name: string, rule: AlertRule | null): Promise<void> {
-    await this.#broker.writeDocuments(RULES, [{ key: name, json: rule && JSON.stringify(storedForm(rule)) }]);
+  /** The version of each rule, by name. A built-in rule has 0 until it is changed. */
+  async versions(): Promise<Map<string, number>> {
+    const stored = (await this.#broker.readDocuments(RULES)).map(({ key, version }) => [key, version] as const);
+    return new Map([...DEFAULT_RULES.map(({ name }) => [name, 0] as const), ...stored]);
+  }
+
+  async setRule(name: string, rule: AlertRule | null, ifVersion?: string): Promise<void> {
+    const current = (await this.versions()).get(name);
+    const conflict = versionConflict(`alert rule ${name}`, String(current ?? ABSENT), ifVersion);
+    if (conflict !== null) throw CallboardError.from(conflict);
+    const json = rule && JSON.stringify(storedForm(rule));
+    await this.#broker.writeDocuments(RULES, [{ key: name, json, ...(ifVersion && { ifVersion: current ?? 0 }) }]);
   }
 
   async state(): Promise<AlertState> {

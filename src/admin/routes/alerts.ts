@@ -1,9 +1,11 @@
 /** Firing alerts, their history and their rules. */
+
 import { Type } from '@sinclair/typebox';
 import type { AlertEvent } from '../alerts/evaluator.ts';
 import { DEFAULT_RULES, MEASURES, type Measure, sectionOfAlert } from '../alerts/rules.ts';
 import { type Api, flag, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
+import { IF_MATCH, IF_NONE_MATCH } from '../conditions.ts';
 import { invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 
@@ -77,24 +79,25 @@ export function alertRoutes(api: Api): void {
     page(await withMeasures((await alerts.state()).events.toReversed()), query),
   );
 
-  api.get('/alerts/rules', { summary: 'List the alert rules', ...list }, async ({ query }) =>
-    page(
-      (await alerts.rules()).map((rule) => ({
-        ...rule,
-        builtIn: DEFAULT_RULES.some(({ name }) => name === rule.name),
-      })),
-      query,
-    ),
-  );
+  api.get('/alerts/rules', { summary: 'List the alert rules', ...list }, async ({ query }) => {
+    // Read first, so that no version is newer than its rule.
+    const versions = await alerts.versions();
+    const rules = (await alerts.rules()).map((rule) => ({
+      ...rule,
+      builtIn: DEFAULT_RULES.some(({ name }) => name === rule.name),
+      version: String(versions.get(rule.name) ?? 0),
+    }));
+    return page(rules, query);
+  });
 
   api.put(
     '/alerts/rules/:name',
-    { summary: 'Create or replace an alert rule', body: RULE },
-    async ({ session, params: { name }, body }) => {
+    { summary: 'Create or replace an alert rule', body: RULE, headers: { ...IF_MATCH, ...IF_NONE_MATCH } },
+    async ({ session, params: { name }, body, ifVersion }) => {
       checkRuleName(name);
       const others = (await alerts.rules()).filter((rule) => rule.name !== name);
       if (others.length >= RULES_MAX) throw invalid('name', `is new, and the limit of ${RULES_MAX} rules is reached`);
-      await alerts.setRule(name, { name, ...body });
+      await alerts.setRule(name, { name, ...body }, ifVersion);
       session.audit('setAlertRule', 'alertRule', name, body);
       return { name, ...body };
     },
@@ -102,10 +105,10 @@ export function alertRoutes(api: Api): void {
 
   api.delete(
     '/alerts/rules/:name',
-    { summary: 'Delete a rule, or restore a built-in one' },
-    async ({ session, params: { name } }) => {
+    { summary: 'Delete a rule, or restore a built-in one', headers: IF_MATCH },
+    async ({ session, params: { name }, ifVersion }) => {
       if (!(await alerts.rules()).some((rule) => rule.name === name)) throw notFound(`alert rule ${name}`);
-      await alerts.setRule(name, null);
+      await alerts.setRule(name, null, ifVersion);
       session.audit('deleteAlertRule', 'alertRule', name);
     },
   );

@@ -16,6 +16,7 @@ import { connectionsOf } from '../apps/connections.ts';
 import { deletionImpact } from '../apps/deletion-impact.ts';
 import { grantRule } from '../apps/rules.ts';
 import { measure } from '../apps/storage.ts';
+import { IF_NONE_MATCH } from '../conditions.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';
@@ -90,6 +91,7 @@ export function appRoutes(api: Api): void {
     '/apps',
     {
       summary: 'Create an app, or complete one; only this response has its secrets',
+      headers: IF_NONE_MATCH,
       body: {
         name: Type.String(),
         adopt: flag('Take over the user, topics and virtual host that exist under its name.'),
@@ -97,9 +99,14 @@ export function appRoutes(api: Api): void {
         ...LIMITS,
       },
     },
-    async ({ session, request, body: { name, adopt, team, ...limits } }): Promise<AppDetails & AppSecrets> => {
+    async ({
+      session,
+      request,
+      body: { name, adopt, team, ...limits },
+      ifVersion,
+    }): Promise<AppDetails & AppSecrets> => {
       const apps = await Apps.load(api, session);
-      if (apps.names.includes(name) && apps.definitionOf(name).state === 'ready')
+      if (apps.names.includes(name) && (ifVersion !== undefined || apps.definitionOf(name).state === 'ready'))
         throw new ApiError(409, 'APP_EXISTS', `app ${name} already exists`, {
           hint: 'Choose another name, or alter the app.',
         });

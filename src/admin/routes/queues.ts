@@ -2,6 +2,7 @@
 
 import { Type } from '@sinclair/typebox';
 import { type Api, oneOf } from '../api.ts';
+import { IF_MATCH, IF_NONE_MATCH } from '../conditions.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
@@ -29,9 +30,9 @@ export function queueRoutes(api: Api): void {
 
   api.post(
     '/queues',
-    { summary: 'Create a queue, or add topics to it', access, body: NEW_QUEUE },
-    async ({ session, body: { name, ...options } }) => {
-      await (await session.admin()).queues.declare(name, options);
+    { summary: 'Create a queue, or add topics to it', access, body: NEW_QUEUE, headers: IF_NONE_MATCH },
+    async ({ session, body: { name, ...options }, ifVersion }) => {
+      await (await session.admin()).queues.declare(name, { ...options, ifVersion });
     },
   );
 
@@ -47,18 +48,19 @@ export function queueRoutes(api: Api): void {
 
   api.patch(
     '/queues/:name',
-    { summary: "Change a queue's settings", access, body: { settings: SETTINGS, ...DRY_RUN } },
-    async ({ session, params, body, run }) => {
-      const settings = await (await session.admin()).queues.alter(params.name, body.settings, run.options);
+    { summary: "Change a queue's settings", access, body: { settings: SETTINGS, ...DRY_RUN }, headers: IF_MATCH },
+    async ({ session, params, body, run, ifVersion }) => {
+      const { queues } = await session.admin();
+      const settings = await queues.alter(params.name, body.settings, { ...run.options, ifVersion });
       return { settings, ...run.report() };
     },
   );
 
   api.delete(
     '/queues/:name',
-    { summary: 'Delete a queue', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params, run }) =>
-      run.report(await (await session.admin()).queues.delete(params.name, run.options)),
+    { summary: 'Delete a queue', access, query: DRY_RUN, respondsToDryRun: true, headers: IF_MATCH },
+    async ({ session, params, run, ifVersion }) =>
+      run.report(await (await session.admin()).queues.delete(params.name, { ...run.options, ifVersion })),
   );
 
   api.post(

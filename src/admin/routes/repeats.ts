@@ -4,6 +4,7 @@ import { Type } from '@sinclair/typebox';
 import type { RepeatingMessage, RepeatOptions } from '../../client/queue/repeats.ts';
 import { REPEAT_EVERY_MS_MIN, REPEAT_MS_MAX, REPEAT_NAME_CHARS_MAX } from '../../model/queues/repeat.ts';
 import type { Api } from '../api.ts';
+import { IF_NONE_MATCH } from '../conditions.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
@@ -54,11 +55,13 @@ export function repeatRoutes(api: Api): void {
       access,
       exactNumbers: true,
       body: REPEAT,
+      headers: IF_NONE_MATCH,
     },
-    async ({ session, body: { topic, message, ...timing } }) => {
+    async ({ session, body: { topic, message, ...timing }, ifVersion }) => {
       if ((timing.cron === undefined) === (timing.everyMs === undefined))
         throw invalid('cron', 'or everyMs is required, but not both');
-      return (await session.client()).schedule(outgoingMessage(topic, message, 'message'), timing as RepeatOptions);
+      const options = { ...timing, ifVersion } as RepeatOptions;
+      return (await session.client()).schedule(outgoingMessage(topic, message, 'message'), options);
     },
   );
 

@@ -10,6 +10,7 @@ import type { ReplyOf } from '../../requests/request.ts';
 import { type Api, flag } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { type Broker, mapConcurrently, nullIfRefused } from '../broker.ts';
+import { IF_MATCH } from '../conditions.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
 import { DESCRIBED_MAX, describedPage, PAGE, page } from '../lists.ts';
@@ -63,6 +64,7 @@ async function summarize(reply: ReplyOf<'describeTopic'>, counts: RecordCounts, 
   const counted = figures.messages === null ? null : await counts.of(topic.id, reportsOf(reply), deadline);
   return {
     name: topic.name,
+    version: reply.version,
     createdAt: topic.createdAt,
     ...figures,
     messages: counted ?? figures.messages,
@@ -147,12 +149,13 @@ export function topicRoutes(api: Api): void {
 
   api.patch(
     '/topics/:name',
-    { summary: 'Change settings or add partitions', access, body: { ...CHANGE, ...DRY_RUN } },
-    async ({ session, params: { name }, body, run }) => {
+    { summary: 'Change settings or add partitions', access, body: { ...CHANGE, ...DRY_RUN }, headers: IF_MATCH },
+    async ({ session, params: { name }, body, run, ifVersion }) => {
       const topic = await (await session.admin()).alterTopic(name, {
         ...body,
         settings: settingsOf(body.settings),
         ...run.options,
+        ifVersion,
       });
       const changed = 'partitions' in topic ? { partitions: topic.partitions.length, settings: topic.settings } : {};
       return { name, ...changed, ...run.report() };
@@ -161,8 +164,9 @@ export function topicRoutes(api: Api): void {
 
   api.delete(
     '/topics/:name',
-    { summary: 'Delete a topic and its messages', access, query: DRY_RUN, respondsToDryRun: true },
-    async ({ session, params, run }) => run.report(await (await session.admin()).deleteTopic(params.name, run.options)),
+    { summary: 'Delete a topic and its messages', access, query: DRY_RUN, respondsToDryRun: true, headers: IF_MATCH },
+    async ({ session, params, run, ifVersion }) =>
+      run.report(await (await session.admin()).deleteTopic(params.name, { ...run.options, ifVersion })),
   );
 
   api.post(

@@ -3,13 +3,14 @@
 import { Command, Option } from 'commander';
 import type { QueueDescription, QueueSettingsChange } from '../../client/index.ts';
 import { limitsOf } from '../../client/operation.ts';
+import { ABSENT } from '../../model/metadata/versions.ts';
 import { showBackoff } from '../../model/queues/backoff.ts';
 import { MESSAGE_STATES, QUEUE_DEFAULTS, REMOVABLE_STATES } from '../../model/queues/queue.ts';
 import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command, subcommand } from '../command.ts';
 import { dependentsOf, dependentsText } from '../dependents.ts';
 import { usage } from '../exit.ts';
-import { type OperationWork, operationAction } from '../operation-action.ts';
+import { IF_VERSION, type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
 import { type AdminWork, adminAction } from '../queues/admin-action.ts';
@@ -59,7 +60,8 @@ export function queueCommand(context: CommandContext): Command {
       ),
     )
       .option('--topic <name>', 'a topic to consume (repeatable)', collect, [])
-      .option('--from <position>', 'beginning, end, a time or an age (default: beginning)'),
+      .option('--from <position>', 'beginning, end, a time or an age (default: beginning)')
+      .option('--new', 'refuse a name that exists'),
     create,
   );
   add(onQueue('describe', "Show a queue's messages, totals and settings."), describe);
@@ -95,7 +97,9 @@ export function queueCommand(context: CommandContext): Command {
   addOperation(
     withSettings(
       onQueue('alter', 'Change settings.', '--set backoff=1s..10min', '--set backoff=1s,5s,1min --set deliveriesMax=4'),
-    ).option('--reset <name>', 'give a setting the value that a new queue has (repeatable)', collect, []),
+    )
+      .option(...IF_VERSION)
+      .option('--reset <name>', 'give a setting the value that a new queue has (repeatable)', collect, []),
     (name: string, { set, reset }: { set: string[]; reset: string[] }) => {
       if (set.length + reset.length === 0) throw usage('nothing to change', 'Give --set name=value, or --reset name.');
       return alter(name, { ...parseResets(reset), ...parseQueueSettings(set) });
@@ -114,7 +118,7 @@ export function queueCommand(context: CommandContext): Command {
     onQueue('unpark', 'Retry the parked poison messages.').option('--dead-letter', 'dead-letter them instead'),
     unpark,
   );
-  return addOperation(onQueue('delete', 'Delete a queue. Its topics remain.'), remove);
+  return addOperation(onQueue('delete', 'Delete a queue. Its topics remain.').option(...IF_VERSION), remove);
 }
 
 const list: AdminWork = async (admin, limits) => {
@@ -132,14 +136,15 @@ const list: AdminWork = async (admin, limits) => {
   return [queues, table(rows) || 'There are no queues yet.'];
 };
 
-function create(name: string, options: { topic: string[]; from?: string; set: string[] }): AdminWork {
+function create(name: string, options: { topic: string[]; from?: string; set: string[]; new?: true }): AdminWork {
+  const ifVersion = options.new && ABSENT;
   const from = options.from === undefined ? undefined : parsePosition(options.from, Date.now());
   const settings = parseQueueSettings(options.set);
   if (options.topic.length === 0) throw usage('--topic is required');
   if (typeof from === 'object' && 'offset' in from)
     throw usage('a queue cannot begin at an offset', 'Move it with "callboard queue reset", or give a time.');
   return async (admin, limits) => {
-    await admin.queues.declare(name, { topics: options.topic, ...(from && { from }), settings, ...limits });
+    await admin.queues.declare(name, { topics: options.topic, ...(from && { from }), settings, ifVersion, ...limits });
     const queue = await admin.queues.describe(name, limits);
     return [queue, `Queue ${name} consumes ${queue.topics.join(', ')}.`];
   };
@@ -166,6 +171,7 @@ function describeText({
   partitions,
   parkedReason,
   workerCount: _,
+  version: __,
   workers,
   oldestTimestamp,
   scheduled = 0,

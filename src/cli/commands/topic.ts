@@ -20,7 +20,7 @@ import { canConfirm, confirm } from '../confirm.ts';
 import { dependentsOf, dependentsText, indented } from '../dependents.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { DryRunOption } from '../impact.ts';
-import { type OperationWork, operationAction } from '../operation-action.ts';
+import { IF_VERSION, type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, type Row, table } from '../output.ts';
 import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
 
@@ -101,6 +101,7 @@ function alter(context: CommandContext): Command {
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders clicks --set retentionMs=30d',
   ]).argument('<names...>');
+  self.option(...IF_VERSION);
   return operationAction(context, withTopicOptions(self), (names: string[], options: TopicOptions) => {
     const change = topicChangeOf(options);
     if (change.partitions === undefined && Object.keys(change.settings).length === 0)
@@ -127,6 +128,7 @@ function remove(context: CommandContext): Command {
     'callboard topic delete orders clicks --yes',
   ])
     .argument('<names...>')
+    .option(...IF_VERSION)
     .option('--yes', 'skip the confirmation prompt');
   return operationAction(context, self, async (names: readonly string[], { yes, dryRun }: DeleteOptions) => {
     const seen = !yes && !dryRun && canConfirm(context) ? await confirmDeletion(context, self, names) : undefined;
@@ -136,7 +138,7 @@ function remove(context: CommandContext): Command {
           await client
             .admin()
             .deleteTopic(name, { ...run, seen: seen?.get(name) })
-            .catch(explainGrowth);
+            .catch('ifVersion' in run ? undefined : explainGrowth);
           const result = dryRun ? { name } : { deleted: name };
           return { result, done: `Deleted ${name}.`, planned: `Would delete ${name}.` };
         },

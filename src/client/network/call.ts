@@ -28,6 +28,15 @@ export interface DryRunOptions extends CallOptions {
   readonly dryRun?: boolean | undefined;
 }
 
+export interface VersionOption {
+  /** The `version` of a description, or `none` if the object must not exist. Otherwise the call fails with VERSION_CONFLICT. */
+  readonly ifVersion?: string | undefined;
+}
+
+/** The field of a request. A node of 0.6.0 rejects it, so it is sent only if it is given. */
+export const conditionOf = (options: VersionOption | undefined) =>
+  options?.ifVersion !== undefined && { ifVersion: options.ifVersion };
+
 export interface CallLimits extends CallOptions {
   /** Replaces the default timeout, which counts the time without progress. It also applies beside `timeoutMs`. */
   readonly stallMs?: number | undefined;

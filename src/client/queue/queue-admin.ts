@@ -15,15 +15,16 @@ import { CallboardError, invalidOption } from '../errors.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
+import { conditionOf, type VersionOption } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type DestructiveOptions, limitsOf, Operation, operate } from '../operation.ts';
 import {
   advice,
   CALL_NAMES,
   CALL_OPTIONS,
+  CONDITIONAL_OPTIONS,
   checkOptions,
   DESTRUCTIVE_OPTIONS,
-  LENIENT_DESTRUCTIVE_OPTIONS,
   rulesOf,
 } from '../option-check.ts';
 import { type Position, type TimedPosition, wireOffset, wirePosition } from '../position.ts';
@@ -50,6 +51,8 @@ export type QueueCounts = Pick<QueueReport, 'ready' | 'leased' | 'delayed' | 'pa
 
 export interface QueueDescription extends QueueCounts {
   readonly name: string;
+  /** For `ifVersion`. It covers the settings, and only `describe` gives it. */
+  readonly version?: string;
   readonly topics: readonly string[];
   /** The jobs that were added with a delay and are not due yet, if there are any. */
   readonly scheduled?: number;
@@ -84,6 +87,8 @@ export const DECLARE_OPTIONS = rulesOf<DeclareQueueOptions & CallOptions>(
   { advised: advice(Object.keys(QUEUE_DEFAULTS).join(' '), 'it belongs in settings') },
 );
 
+const CONDITIONAL_DECLARE_OPTIONS = { ...DECLARE_OPTIONS, names: new Set([...DECLARE_OPTIONS.names, 'ifVersion']) };
+
 export function topicNames(topics: DeclareQueueOptions['topics']): readonly string[] {
   const names = typeof topics === 'string' ? [topics] : topics;
   if ([topics as unknown].flat().some((name) => name instanceof RegExp))
@@ -106,14 +111,17 @@ export class QueueAdmin {
     this.messages = new QueueMessages(connection, topics, true);
   }
 
-  /** Creates the queue, or adds topics and settings to it. */
-  async declare(name: string, options: DeclareQueueOptions & CallOptions): Promise<QueueDefinition> {
-    checkOptions(this.#connection.reporter, 'queues.declare()', options, DECLARE_OPTIONS);
+  /** Creates the queue, or adds topics and settings to it. With `ifVersion: 'none'`, it only creates. */
+  async declare(name: string, options: DeclareQueueOptions & CallOptions & VersionOption): Promise<QueueDefinition> {
+    checkOptions(this.#connection.reporter, 'queues.declare()', options, CONDITIONAL_DECLARE_OPTIONS);
     const { filter, timeoutMs, signal } = options;
     const settings = {
       ...(await this.#resolve(name, options.settings, options)),
       ...(filter !== undefined && { filter: filterExpression(filter) }),
     };
+    const request = { call: 'defineQueue', name, create: 'native', settings, ...conditionOf(options) } as const;
+    // A refused request must not leave new topics behind.
+    if ('ifVersion' in request) await this.#connection.call({ ...request, validateOnly: true }, options);
     let from = wirePosition(options.from ?? 'begin', 'from');
     const indexesBacklog =
       options.from && from !== 'end' && (needsIndex(settings) || (await this.#isIndexed(name, options)));
@@ -126,10 +134,7 @@ export class QueueAdmin {
       ),
     );
     const topics = found.map(({ id }) => id);
-    const { definition } = await this.#connection.call(
-      { call: 'defineQueue', name, create: 'native', topics, settings, from },
-      options,
-    );
+    const { definition } = await this.#connection.call({ ...request, topics, from }, options);
     await this.#retainResults(name, settings, options);
     return definition;
   }
@@ -141,13 +146,13 @@ export class QueueAdmin {
   async alter(
     name: string,
     change: QueueSettingsChange,
-    options: Omit<DestructiveOptions, 'seen'> = {},
+    options: Omit<DestructiveOptions, 'seen'> & VersionOption = {},
   ): Promise<QueueSettings> {
-    checkOptions(this.#connection.reporter, 'queues.alter()', options, LENIENT_DESTRUCTIVE_OPTIONS);
+    checkOptions(this.#connection.reporter, 'queues.alter()', options, CONDITIONAL_OPTIONS);
     const settings = await this.#resolve(name, change, options);
     const impact = options?.onImpact && (await impactOfLimits(this, name, settings, options));
     const { definition } = await this.#connection.call(
-      { call: 'defineQueue', name, settings, ...(options?.dryRun && { validateOnly: true }) },
+      { call: 'defineQueue', name, settings, ...conditionOf(options), ...(options?.dryRun && { validateOnly: true }) },
       options,
     );
     if (!options?.dryRun) await this.#retainResults(name, settings, options);
@@ -176,8 +181,8 @@ export class QueueAdmin {
   /** Returns a queue's settings, backlog and workers. */
   async describe(name: string, options: CallOptions = {}): Promise<QueueDescription> {
     checkOptions(this.#connection.reporter, 'queues.describe()', options, CALL_OPTIONS);
-    const { definition, parts } = await this.#find(name, options);
-    return describe(definition, parts, await this.#topicNames(parts, options));
+    const { definition, version, parts } = await this.#find(name, options);
+    return { ...describe(definition, parts, await this.#topicNames(parts, options)), ...(version && { version }) };
   }
 
   /** Drops the messages that are not leased, and returns their number. The topics keep them. */
@@ -235,9 +240,10 @@ export class QueueAdmin {
   }
 
   /** Deletes the queue's settings and progress, and returns what that drops. Its topics and dead letters remain. */
-  async delete(name: string, options: DestructiveOptions = {}): Promise<Impact> {
-    checkOptions(this.#connection.reporter, 'queues.delete()', options, LENIENT_DESTRUCTIVE_OPTIONS);
-    return (await operate(this.#connection, { call: 'dropQueue', name }, options, true)).impact;
+  async delete(name: string, options: DestructiveOptions & VersionOption = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'queues.delete()', options, CONDITIONAL_OPTIONS);
+    return (await operate(this.#connection, { call: 'dropQueue', name, ...conditionOf(options) }, options, true))
+      .impact;
   }
 
   async #resolve(
@@ -269,14 +275,12 @@ export class QueueAdmin {
     return definitions[0]?.kind === 'indexed';
   }
 
-  async #find(
-    name: string,
-    options: CallOptions,
-  ): Promise<{ definition: QueueDefinition; parts: readonly QueueReport[] }> {
-    const [definition] = (await this.#connection.call({ call: 'queueDefinitions', name }, options)).definitions;
+  async #find(name: string, options: CallOptions) {
+    const { definitions, version } = await this.#connection.call({ call: 'queueDefinitions', name }, options);
+    const [definition] = definitions;
     if (definition === undefined || definition.kind === 'unused')
       throw new CallboardError('UNKNOWN_QUEUE', `queue ${name} does not exist`);
-    return { definition, parts: (await this.#connection.call({ call: 'listQueues', name }, options)).queues };
+    return { definition, version, parts: (await this.#connection.call({ call: 'listQueues', name }, options)).queues };
   }
 
   async #topicNames(parts: readonly QueueReport[], options: CallOptions): Promise<(topic: TopicId) => string> {

@@ -30,6 +30,8 @@ interface RepeatCommon extends CallOptions {
   readonly name?: string | undefined;
   /** After an outage, ticks up to this old are sent one by one, and older ones as a single message; default 1 hour. */
   readonly catchUpMs?: Duration | undefined;
+  /** With `none`, the call fails with VERSION_CONFLICT instead of replacing a repeating message. */
+  readonly ifVersion?: 'none' | undefined;
 }
 
 interface CronOptions extends RepeatCommon {
@@ -66,7 +68,7 @@ export const REPEAT_ADVICE = {
 };
 
 const REPEAT_OPTIONS = rulesOf<CronOptions & IntervalOptions>(
-  { ...CALL_NAMES, cron: 1, timeZone: 1, everyMs: 1, name: 1, catchUpMs: 1 },
+  { ...CALL_NAMES, cron: 1, timeZone: 1, everyMs: 1, name: 1, catchUpMs: 1, ifVersion: 1 },
   { strict: true, advised: { ...REPEAT_ADVICE, ...advice('key id jobId', 'use name') } },
 );
 const LIST_OPTIONS = callOptions('topic', { strict: true });
@@ -108,6 +110,7 @@ export async function repeat(
       topic: topic.id,
       name,
       ...timing,
+      ...(options.ifVersion !== undefined && { ifVersion: options.ifVersion }),
       catchUpMs: duration('catchUpMs', catchUpMs),
       ...(message.partition !== undefined && { partition: message.partition as PartitionIndex }),
       batch: builder.finish(crc32c),

@@ -9,6 +9,7 @@ import { type Fault, failed, fault, ok, type Result } from '../../model/faults.t
 import { id, type PartitionId, type Timestamp } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, PARTITIONS_MAX, PARTITIONS_PER_TOPIC_MAX, TOPICS_MAX } from '../../model/limits.ts';
 import { REMOTE_LOGS_MAX } from '../../model/metadata/documents.ts';
+import { defaultVersion, topicVersion, versionConflict } from '../../model/metadata/versions.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
 import { deadLetterTopicOf, definitionOf } from '../../model/queues/named-queue.ts';
 import { checkErasure } from '../../model/topics/erasure.ts';
@@ -84,9 +85,10 @@ export type CatalogChange =
       readonly growsFrom?: number;
       /** The sender has found that the change deletes no record of a protected topic. */
       readonly isHarmless?: boolean;
+      readonly ifVersion?: string;
     }
   /** With `keep`, the topic is kept for undo if it can be. */
-  | { readonly type: 'remove'; readonly name: string; readonly keep?: Keeping };
+  | { readonly type: 'remove'; readonly name: string; readonly keep?: Keeping; readonly ifVersion?: string };
 
 /** `topic` is the state after the change, or the last state of a deleted topic. */
 export interface CatalogDecision {
@@ -106,6 +108,9 @@ export function decideChange(
   defaults: TopicDefaults,
   now: number,
 ): Result<CatalogDecision> {
+  const current = 'ifVersion' in change && catalog.topic(change.name);
+  const conflict = current && versionConflict(`topic ${change.name}`, topicVersion(current), change.ifVersion);
+  if (conflict) return { ok: false, fault: conflict };
   switch (change.type) {
     case 'create':
       return create(catalog, change, defaults, now);
@@ -148,11 +153,14 @@ export function decideDefaults(
 ): Result<CatalogRecord> {
   const { scope } = change;
   const before = catalog.defaults;
+  const replaced = Object.keys(change.settings) as (keyof TopicSettings)[];
+  const [name] = replaced;
+  const conflict = name && versionConflict(`topics.${name}`, defaultVersion(before, name), change.ifVersion);
+  if (conflict) return { ok: false, fault: conflict };
   const after = changedDefaults(before, change, set);
   if (!after.ok) return after;
   const settings = after.value;
   const changed = differences(effectiveDefaults(set, before), effectiveDefaults(set, { ...before, [scope]: settings }));
-  const replaced = Object.keys(change.settings) as (keyof TopicSettings)[];
   const text = mergeConfigText(before.configText?.[scope], change.configText, replaced);
   return ok({ type: 'defaults', scope, settings, changed, ...text });
 }

@@ -27,6 +27,8 @@ export interface DefaultsChange {
   /** Null removes an override; an absent field is unchanged. */
   readonly settings: { readonly [K in keyof TopicSettings]?: TopicSettings[K] | null };
   readonly configText?: ConfigTextChange;
+  /** For a change of one setting. */
+  readonly ifVersion?: string;
 }
 
 export const UNALTERED: AlteredDefaults = { all: {}, node: {}, configText: { all: {}, node: {} } };

@@ -22,9 +22,13 @@ interface ActionProps {
   label: string;
   title?: string;
   kind?: 'primary' | 'danger';
+  /** Hides the button, and leaves an open dialog open. */
+  hidden?: boolean;
   fields?: readonly Field[];
   /** A name that must be typed before the action is allowed. */
   confirm?: string;
+  /** The version of the edited object. `opened` keeps the one that the dialog opened with. */
+  version?: string;
   /** Must succeed with the current input before the action is allowed. */
   preview?: (values: Values) => Promise<Content>;
   /** Sends the action's request as a dry run. The dialog shows the impact without a further click. */
@@ -98,6 +102,7 @@ function Dialog({
   kind,
   fields = [],
   confirm,
+  version,
   preview,
   dryRun,
   run,
@@ -111,7 +116,7 @@ function Dialog({
       fields.map(({ name, initial, options }) => [name, String(initial ?? optionsOf(options)[0]?.[0] ?? '')]),
     ),
   );
-  const [opened] = useState(values);
+  const [opened] = useState<Values>({ ...values, ...(version && { version }) });
   const [typed, setTyped] = useState('');
   const [previewed, setPreviewed] = useState<{ values: Values; content: Content }>();
   const [shown, setShown] = useState<Content>();
@@ -192,9 +197,11 @@ export function Action(props: ActionProps) {
   const [open, setOpen] = useState(false);
   return (
     <>
-      <button type="button" class={props.kind} onClick={() => setOpen(true)}>
-        {props.label}
-      </button>
+      {!props.hidden && (
+        <button type="button" class={props.kind} onClick={() => setOpen(true)}>
+          {props.label}
+        </button>
+      )}
       {open && <Dialog {...props} onClose={() => setOpen(false)} />}
     </>
   );

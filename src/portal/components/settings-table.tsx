@@ -3,7 +3,7 @@
 import { parseBackoff, showBackoff } from '../../model/queues/backoff.ts';
 import type { Backoff } from '../../model/queues/queue.ts';
 import { parseQuantity, showQuantity, unitsHelp, unitsOf } from '../../model/units.ts';
-import { request } from '../api.ts';
+import { editSeen, request } from '../api.ts';
 import { Action, type Values } from './action.tsx';
 import type { Previewed } from './impact.tsx';
 import { Badge, Card } from './layout.tsx';
@@ -30,6 +30,7 @@ function helpOf(name: string, current: unknown, allowed?: string): string | unde
 
 export function SettingsTable({
   url,
+  version,
   settings,
   overridden,
   about,
@@ -37,6 +38,7 @@ export function SettingsTable({
   hasDryRun,
 }: {
   url: string;
+  version?: string;
   settings: object;
   overridden: readonly string[];
   about: Values;
@@ -64,7 +66,10 @@ export function SettingsTable({
         },
       ]}
       dryRun={preview(name, current)}
-      run={({ value = '' }) => request('PATCH', url, { settings: { [name]: parse(name, value, current) } })}
+      version={version}
+      run={({ value = '' }, opened) =>
+        editSeen('PATCH', url, { settings: { [name]: parse(name, value, current) } }, opened)
+      }
     >
       The change applies at once.{/^retention|^cleanup|Ttl|^length/.test(name) && ' It can delete messages.'}
     </Action>

@@ -4,7 +4,7 @@ import type { AlertRule, Measure } from '../../admin/alerts/rules.ts';
 import type { ListedAlert } from '../../admin/routes/alerts.ts';
 import type { ManualSection } from '../../model/manual/manual.ts';
 import { showQuantity } from '../../model/units.ts';
-import { path, request, useApi, withQuery } from '../api.ts';
+import { createNew, editSeen, path, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, Page, Tabs } from '../components/layout.tsx';
 import { ManualLink } from '../components/manual.tsx';
@@ -13,7 +13,7 @@ import { duration, parseDuration, time } from '../format.ts';
 import { hrefOf } from './amqp-object.tsx';
 import { BUSIEST_CLIENTS } from './clients.tsx';
 
-type Rule = AlertRule & { builtIn: boolean };
+type Rule = AlertRule & { builtIn: boolean; version: string };
 
 const groupPage = (group: string): string => path`#/groups/${group}`;
 const connectorPage = (name: string): string => path`#/connectors/${name}`;
@@ -102,13 +102,12 @@ const fieldsOf = (rule?: Rule): Field[] => [
   { name: 'state', label: 'State', options: ['on', 'off'], initial: rule?.enabled === false ? 'off' : 'on' },
 ];
 
-const save = ({ name = '', above, lasting, state, ...rest }: Values) =>
-  request('PUT', path`/alerts/rules/${name}`, {
-    ...rest,
-    above: Number(above),
-    forMs: parseDuration(lasting),
-    enabled: state === 'on',
-  });
+const ruleOf = ({ above, lasting, state, ...rest }: Values) => ({
+  ...rest,
+  above: Number(above),
+  forMs: parseDuration(lasting),
+  enabled: state === 'on',
+});
 
 const severity = (of: Pick<Rule, 'severity'>) => (
   <Badge tone={of.severity === 'critical' ? 'bad' : 'warn'}>{of.severity}</Badge>
@@ -119,7 +118,13 @@ function ruleActions(rule: Rule) {
   const label = builtIn ? 'Reset' : 'Delete';
   return (
     <>
-      <Action label="Edit" title={`Edit ${name}`} fields={fieldsOf(rule)} run={(values) => save({ ...values, name })} />
+      <Action
+        label="Edit"
+        title={`Edit ${name}`}
+        fields={fieldsOf(rule)}
+        version={rule.version}
+        run={(values, opened) => editSeen('PUT', path`/alerts/rules/${name}`, ruleOf(values), opened)}
+      />
       <Action
         label={label}
         title={`${label} ${name}`}
@@ -170,7 +175,7 @@ export function AlertsPage({ tab }: { tab: string }) {
           label="Create rule"
           kind="primary"
           fields={[{ name: 'name', label: 'Name' }, ...fieldsOf()]}
-          run={save}
+          run={({ name = '', ...values }) => createNew('PUT', path`/alerts/rules/${name}`, ruleOf(values))}
         />
       }
     >

@@ -14,7 +14,7 @@ import {
   showLimit,
 } from '../../model/budgets/app.ts';
 import { BYTE_UNITS, NO_UNITS, parseQuantity } from '../../model/units.ts';
-import { path, previewed, request, useApi, withQuery } from '../api.ts';
+import { createNew, path, previewed, request, useApi, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Card, Empty, Facts, Links } from '../components/layout.tsx';
@@ -98,11 +98,22 @@ export const CreateApp = () => (
       ADOPT,
     ]}
     run={({ name, team, adopt, ...values }) =>
-      request('POST', '/apps', { name, team: team || undefined, adopt: adopt === 'yes', ...limitsIn(values) })
+      createNew('POST', '/apps', { name, team: team || undefined, adopt: adopt === 'yes', ...limitsIn(values) })
     }
     outcome={secretsOf}
   >
     The app gets a user and the names that start with its own. An empty limit is none.
+  </Action>
+);
+
+export const CompleteApp = ({ name, state }: App) => (
+  <Action
+    label="Complete"
+    hidden={state !== 'incomplete'}
+    run={() => request('POST', '/apps', { name })}
+    outcome={secretsOf}
+  >
+    Creates the parts that the app lacks. Its limits stay.
   </Action>
 );
 

@@ -15,6 +15,7 @@ import {
   AppAccess,
   type AppRights,
   ChangeLimits,
+  CompleteApp,
   CreateApp,
   FullNotice,
   topicLink,
@@ -188,6 +189,7 @@ export const userPageIn = (parent: 'Apps' | 'Usage') =>
           app && (
             <>
               {stateOf(app)}
+              {rights.administers && <CompleteApp {...app} />}
               {rights.administers && <ChangeLimits {...app} />}
             </>
           )

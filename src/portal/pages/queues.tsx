@@ -4,7 +4,7 @@ import type { TimeSeries } from '../../admin/monitoring/history.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import { QUEUE_SETTING_ABOUT } from '../../model/manual/setting-descriptions.ts';
 import { QUEUE_DEFAULTS, type QueueSettings, type QueueWorker } from '../../model/queues/queue.ts';
-import { path, previewed, request, useApi } from '../api.ts';
+import { createNew, path, previewed, request, useApi } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
 import { Dependents } from '../components/dependents.tsx';
@@ -23,8 +23,8 @@ const FIELDS: readonly Field[] = [
   { name: 'topics', label: 'Topics', help: 'Separated by commas.' },
   { name: 'from', label: 'Start at', options: { begin: 'The oldest message', end: 'The next message' } },
 ];
-const create = ({ topics = '', ...rest }: Values) =>
-  request('POST', '/queues', { ...rest, topics: topics.split(/[\s,]+/).filter(Boolean) });
+const queueOf = ({ topics = '', ...rest }: Values) => ({ ...rest, topics: topics.split(/[\s,]+/).filter(Boolean) });
+const create = (values: Values) => createNew('POST', '/queues', queueOf(values));
 
 const COUNTS: readonly Column<Pick<QueueDescription, 'ready' | 'leased' | 'delayed'>>[] = [
   ['Ready', ({ ready }) => count(ready), 'number', 'ready'],
@@ -108,6 +108,11 @@ const Actions = ({
     <Action label="Purge" kind="danger" confirm={name} {...previewed('POST', `${url}/purge`)}>
       The waiting messages will not be delivered to this queue's workers.
     </Action>
+    <Action
+      label="Add topics"
+      fields={FIELDS.slice(1)}
+      run={(values) => request('POST', '/queues', queueOf({ ...values, name }))}
+    />
     {parked > 0 && (
       <Action
         label="Unpark"
@@ -200,6 +205,7 @@ export function QueuePage({ name, tab }: { name: string; tab: string }) {
           Settings: (
             <SettingsTable
               url={url}
+              version={queue.version}
               settings={settings}
               overridden={overridden}
               about={QUEUE_SETTING_ABOUT}

@@ -2,7 +2,7 @@
 
 import type { RepeatJson } from '../../admin/routes/repeats.ts';
 import { showTime } from '../../model/units.ts';
-import { previewed, request, withQuery } from '../api.ts';
+import { createNew, previewed, request, withQuery } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, EmptyList, Links, Problem } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -28,7 +28,7 @@ const timingOf = (values: Values) =>
   isCron(values) ? { cron: values.cron, timeZone: values.timeZone } : { everyMs: parseDuration(values.every) };
 
 const create = (values: Values) =>
-  request('POST', '/repeats', {
+  createNew('POST', '/repeats', {
     topic: values.topic,
     name: values.name,
     ...timingOf(values),
@@ -81,7 +81,7 @@ export const Repeats = ({ queue, topics }: { queue?: string; topics?: readonly s
         kind="primary"
         fields={[
           { name: 'topic', label: 'Topic', options: topics },
-          { name: 'name', label: 'Name', help: 'It replaces a repeating message of this name in the topic.' },
+          { name: 'name', label: 'Name' },
           ...timingFields({}),
           ...MESSAGE_FIELDS,
         ]}

@@ -1,6 +1,7 @@
 /** This node's settings, of which the live ones can be changed for the whole cluster. */
+
 import type { SettingReport } from '../../admin/routes/settings.ts';
-import { path, request } from '../api.ts';
+import { editSeen, path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Facts, Page } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
@@ -34,7 +35,8 @@ const actions = (setting: SettingReport) => {
         title={`Edit ${key}`}
         fields={[{ name: 'value', label: 'Value', initial: value, help: allowed }]}
         dryRun={isDefault ? (values) => request('PUT', url, { ...values, dryRun: true }) : undefined}
-        run={(values) => request('PUT', url, values)}
+        version={setting.version}
+        run={(values, opened) => editSeen('PUT', url, values, opened)}
       >
         {effectOf(setting)}
       </Action>

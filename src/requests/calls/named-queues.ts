@@ -9,11 +9,12 @@ import type { QueueDefinition, ShareSettings } from '../../model/queues/named-qu
 import type { MessageLease, QueueRef, QueueSettings } from '../../model/queues/queue.ts';
 import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
 import { batchesIn } from '../../records/batch.ts';
-import { call, destructiveCall, internalCall, type RequestsOf, ROUTINE } from '../call.ts';
+import { call, destructiveCall, internalCall, type RequestsOf, ROUTINE, retryUnlessConditional } from '../call.ts';
 import { loginOnly, maySeeGroup, need, onGroup, onTarget, onTopics } from '../needs.ts';
 import {
   clientId,
   groupName,
+  ifVersion,
   many,
   offsetAt,
   offsetOrNone,
@@ -150,6 +151,7 @@ export const namedQueueCalls = {
       ...onTarget(r.settings?.deadLetterTopic),
     ],
     audit: configuresQueue,
+    retry: retryUnlessConditional,
     request: {
       name: groupName,
       /** Creates a missing queue. Native queues get a dead-letter topic and a backoff; share groups follow Kafka. */
@@ -162,6 +164,7 @@ export const namedQueueCalls = {
        */
       from: optional(offsetAt),
       validateOnly,
+      ifVersion,
       share: internal<Partial<ShareSettings>>(),
       /** Names in `settings` or `share` that return to their defaults. */
       unset: internal<readonly string[]>(),
@@ -180,6 +183,8 @@ export const namedQueueCalls = {
       /** The broker's time in Unix ms, by which finished jobs age. */
       now: natural(),
       /** For a request with `name`. */
+      version: optional(anyString),
+      /** Likewise. */
       ownedJobs: optional(structOf({ delayMsMax: natural() })),
       /** Likewise. Only the 0.6.0 client reads it. */
       jobQuestions: optional(flag),
@@ -190,7 +195,7 @@ export const namedQueueCalls = {
     kind: 42,
     effect: 'destroy',
     needs: (r) => [need('delete', 'group', r.name)],
-    request: { name: queueName },
+    request: { name: queueName, ifVersion },
     reply: {},
   }),
   /** Leases messages from whichever of the partitions has some. An owner runs one such request at a time. */

@@ -1,8 +1,10 @@
 /** The calls for delayed, repeating and transactional messages, which the schedulers keep. */
+
 import type { Delegation, Principal } from '../../model/access/access.ts';
 import type { Findings, ReviewQuery } from '../../model/access/delegations.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';
 import { contentBytes, type MessageContent } from '../../model/message.ts';
+import { ABSENT } from '../../model/metadata/versions.ts';
 import {
   REPEAT_EVERY_MS_MIN,
   REPEAT_MS_MAX,
@@ -18,7 +20,7 @@ import {
   SCHEDULED_PER_REQUEST_MAX,
   type ScheduleHandle,
 } from '../../model/queues/schedule.ts';
-import { call, destructiveCall, type RepliesOf, type RequestsOf, ROUTINE } from '../call.ts';
+import { call, destructiveCall, type RepliesOf, type RequestsOf, ROUTINE, retryUnlessConditional } from '../call.ts';
 import { loginOnly, type Need, need, onTopicId } from '../needs.ts';
 import { groupName, many, offsetOrNone, partitionFields, partitionIndex, topicId } from '../shapes/common.ts';
 import { withBytes } from '../shapes/direction.ts';
@@ -31,6 +33,7 @@ import {
   internal,
   list,
   natural,
+  oneOf,
   optional,
   struct,
   structOf,
@@ -214,10 +217,11 @@ const repeatCalls = {
   repeat: call({
     kind: 65,
     ...ROUTINE,
+    retry: retryUnlessConditional,
     // The scheduler also demands `delete` for replacing another user's repeating message.
     needs: onTopicId('write'),
     produces: batchBytes,
-    request: withBatch({ topic: topicId, ...repeatFields, delegation }),
+    request: withBatch({ topic: topicId, ...repeatFields, delegation, ifVersion: optional(oneOf(ABSENT)) }),
     reply: { nextAt: natural() },
   }),
   removeRepeat: destructiveCall({

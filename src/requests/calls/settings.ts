@@ -7,7 +7,8 @@ import type { MoveThrottle } from '../../model/metadata/throttles.ts';
 import type { AlteredDefaults, DefaultsChange } from '../../model/topics/topic-defaults.ts';
 import { call, destructiveCall, internalCall, internalDestructiveCall, type NoFields } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
-import { anyString, list, nullable, oneOf, struct, text } from '../shapes/shape.ts';
+import { ifVersion } from '../shapes/common.ts';
+import { anyString, list, nullable, oneOf, optional, struct, text } from '../shapes/shape.ts';
 
 const SETTING_CHANGES_MAX = 256;
 
@@ -17,6 +18,7 @@ const value = struct<SettingValue>({
   text: anyString,
   from: oneOf('cluster', 'node'),
   applies: oneOf(...LIVENESS),
+  version: optional(anyString),
 });
 export const settingChanges = list(
   struct<SettingChange>({ key: text(1, 200), value: nullable(text(0, 1_000)) }),
@@ -44,7 +46,7 @@ export const settingsCalls = {
         changes: changes.map(({ key, value }) => ({ key, value: livenessOf(key) === 'restart' ? HIDDEN : value })),
       },
     }),
-    request: { changes: settingChanges },
+    request: { changes: settingChanges, ifVersion },
     reply: {},
   }),
   /** Every description of a topic's configuration includes the defaults. Kafka describes the throttles with them. */

@@ -7,7 +7,7 @@ import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type ConfigTextChange, TOPIC_SETTING_NAMES, type Topic } from '../../model/topics/topic.ts';
 import { call, destructiveCall, ROUTINE } from '../call.ts';
 import { loginOnly, type Need, onTopic } from '../needs.ts';
-import { many, offset, pair, partitionCount, topic, topicId, topicName } from '../shapes/common.ts';
+import { ifVersion, many, offset, pair, partitionCount, topic, topicId, topicName } from '../shapes/common.ts';
 import {
   anyString,
   byField,
@@ -28,6 +28,8 @@ import { replicaReport } from './cluster.ts';
 
 export interface TopicDescription {
   readonly topic: Topic;
+  /** For `ifVersion`. Absent while a node runs release 0.6.0. */
+  readonly version?: string;
   /** With `unconsumed`: a group or queue of the topic has a retry or dead-letter topic, and the user may not describe both. */
   readonly hasHiddenRetries?: boolean;
   /** In a cluster: the leader and replicas of each partition. */
@@ -132,7 +134,7 @@ export const topicCalls = {
     kind: 7,
     effect: 'destroy',
     needs: toAlterTopic,
-    request: { ...topicChange, ...ofOtherProtocols },
+    request: { ...topicChange, ...ofOtherProtocols, ifVersion },
     reply: { topic },
   }),
   /** The reply has the topic's last state. */
@@ -140,7 +142,7 @@ export const topicCalls = {
     kind: 8,
     effect: 'destroy',
     needs: onTopic('delete'),
-    request: { name: topicName },
+    request: { name: topicName, ifVersion },
     reply: { topic },
   }),
   /** Deletes all records. The topic stays, with its settings, its consumers and its end offsets. */
@@ -167,6 +169,7 @@ export const topicCalls = {
         byField('fault', structOf({ partition: natural<PartitionIndex>(), fault: faultShape }), report),
         PARTITIONS_PER_TOPIC_MAX,
       ),
+      version: optional(anyString),
       hasHiddenRetries: optional(flag),
       placement: optional(list(replicaReport, PARTITIONS_PER_TOPIC_MAX)),
     }),

@@ -171,3 +171,6 @@ export const topicName = nameOf('topic');
 export const groupName = nameOf('group');
 /** An existing group. One that Kafka's clients have created may have any printable name. */
 export const anyGroupName = text(1, CLIENT_ID_CHARS_MAX, 'INVALID_NAME');
+
+/** The change is refused with VERSION_CONFLICT unless its subject has this version; see versions.ts. */
+export const ifVersion = optional(text(1, 64));

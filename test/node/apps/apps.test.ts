@@ -3,6 +3,7 @@ import test from 'ava';
 import { Management } from '../../../src/admin/rabbitmq/management.ts';
 import { PLAIN_VHOST } from '../../../src/model/amqp/management.ts';
 import { appNode } from '../../support/apps/node.ts';
+import { apiClient, basic } from '../../support/http.ts';
 import { persistent } from '../../support/mqtt-wire.ts';
 import { firstValue, PASSWORD, rule } from '../../support/secure-node.ts';
 
@@ -62,6 +63,8 @@ test.serial('an existing user and topics are taken over only on request, and the
 test.serial('creating an app again restores the parts that it lacks', async (t) => {
   await run('app alter legacy --partitions-max 7 --fetch-rate none');
   await access.deleteUser('legacy');
+  const onlyNew = apiClient(admin.http.url, { ...basic('admin', PASSWORD), 'if-none-match': '*' });
+  t.is((await onlyNew.attempt('POST /apps', { name: 'legacy', partitionsMax: null })).body.error.code, 'APP_EXISTS');
   t.is((await admin.http('GET /apps/legacy')).state, 'incomplete');
   t.is(await firstValue((await create('legacy')).client, 'legacy.orders'), 'old');
   t.like(await admin.http('GET /apps/legacy'), { state: 'ready', limits: { partitionsMax: 7, fetchRate: null } });
