@@ -32,10 +32,7 @@ export function settingsCall(
   if (settings === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no settings'));
   else if (asked.call === 'settings')
     askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
-      done(
-        { call: 'settings', settings: settings.report(altered).map((one) => withVersion(context, altered, one)) },
-        NO_HOLDS,
-      ),
+      done({ call: 'settings', settings: withVersions(context, altered, settings.report(altered)) }, NO_HOLDS),
     );
   else {
     const planned = settings.plan(asked.changes);
@@ -48,11 +45,13 @@ export function settingsCall(
   }
 }
 
-function withVersion({ metadata }: RequestContext, altered: AlteredDefaults, setting: SettingValue): SettingValue {
-  if (setting.applies === 'restart' || !supports(metadata.cluster, 'conditions')) return setting;
-  const name = topicDefaultOf(setting.key);
-  const document = metadata.documents.get(SETTINGS_DOCUMENTS, setting.key);
-  return { ...setting, version: name === null ? documentVersion(document) : defaultVersion(altered, name) };
+function withVersions({ metadata }: RequestContext, altered: AlteredDefaults, values: SettingValue[]): SettingValue[] {
+  if (!supports(metadata.cluster, 'conditions')) return values;
+  return values.map((value) => {
+    const name = topicDefaultOf(value.key);
+    const document = metadata.documents.get(SETTINGS_DOCUMENTS, value.key);
+    return { ...value, version: name === null ? documentVersion(document) : defaultVersion(altered, name) };
+  });
 }
 
 /** Makes the write of a document conditional. The catalog compares the version of a topic default itself. */

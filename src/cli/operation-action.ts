@@ -1,5 +1,4 @@
 /** The common shape of the destructive commands: `--dry-run`, one connection, and the printed impact. */
-
 import type { Command } from 'commander';
 import type { Client } from '../client/client.ts';
 import { conditionOf, type VersionOption } from '../client/network/call.ts';

@@ -27,8 +27,7 @@ import type { TopicIdPartition } from '../requests/topic-id-partition.ts';
 import { CallboardError, invalidOption, toError } from './errors.ts';
 import type { TopicPartition } from './message.ts';
 import { MirrorAdmin } from './mirrors.ts';
-import type { CallOptions } from './network/call.ts';
-import { conditionOf, type VersionOption } from './network/call.ts';
+import { type CallOptions, conditionOf, type VersionOption } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { type DestructiveOptions, limitsOf, operate } from './operation.ts';
 import {

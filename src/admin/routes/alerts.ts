@@ -1,5 +1,4 @@
 /** Firing alerts, their history and their rules. */
-
 import { Type } from '@sinclair/typebox';
 import type { AlertEvent } from '../alerts/evaluator.ts';
 import { DEFAULT_RULES, MEASURES, type Measure, sectionOfAlert } from '../alerts/rules.ts';

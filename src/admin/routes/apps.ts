@@ -99,12 +99,8 @@ export function appRoutes(api: Api): void {
         ...LIMITS,
       },
     },
-    async ({
-      session,
-      request,
-      body: { name, adopt, team, ...limits },
-      ifVersion,
-    }): Promise<AppDetails & AppSecrets> => {
+    async ({ session, request, body, ifVersion }): Promise<AppDetails & AppSecrets> => {
+      const { name, adopt, team, ...limits } = body;
       const apps = await Apps.load(api, session);
       if (apps.names.includes(name) && (ifVersion !== undefined || apps.definitionOf(name).state === 'ready'))
         throw new ApiError(409, 'APP_EXISTS', `app ${name} already exists`, {

@@ -14,8 +14,7 @@ import {
 import { CallboardError, invalidOption } from '../errors.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import type { TopicPartition } from '../message.ts';
-import type { CallOptions } from '../network/call.ts';
-import { conditionOf, type VersionOption } from '../network/call.ts';
+import { type CallOptions, conditionOf, type VersionOption } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type DestructiveOptions, limitsOf, Operation, operate } from '../operation.ts';
 import {

@@ -88,7 +88,7 @@ export interface SettingValue {
   /** `cluster` if it was changed while the cluster ran, and `node` if it is the value that the node started with. */
   readonly from: 'cluster' | 'node';
   readonly applies: Liveness;
-  /** For `ifVersion`. Absent unless the setting is live, and while a node runs release 0.6.0. */
+  /** For `ifVersion`. Absent while a node runs release 0.6.0. */
   readonly version?: string;
 }
 

@@ -1,5 +1,4 @@
 /** This node's settings, of which the live ones can be changed for the whole cluster. */
-
 import type { SettingReport } from '../../admin/routes/settings.ts';
 import { editSeen, path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';

@@ -1,5 +1,4 @@
 /** The calls for delayed, repeating and transactional messages, which the schedulers keep. */
-
 import type { Delegation, Principal } from '../../model/access/access.ts';
 import type { Findings, ReviewQuery } from '../../model/access/delegations.ts';
 import type { PartitionIndex, TopicId } from '../../model/ids.ts';

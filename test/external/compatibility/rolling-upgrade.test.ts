@@ -40,6 +40,19 @@ async function open(t: ExecutionContext, release: Release, servers = secure.clus
   return client;
 }
 
+/** An old controller or scheduler would ignore these conditions. */
+async function refusesConditions(t: ExecutionContext, client: Client): Promise<void> {
+  const refusal = { code: 'INVALID_REQUEST', message: /upgrade all nodes first/ };
+  const admin = client.admin();
+  await admin.createTopic('conditional');
+  t.is((await admin.describeTopic('conditional')).version, undefined);
+  await t.throwsAsync(admin.deleteTopic('conditional', { ifVersion: '1' }), refusal);
+  const changes = [{ key: 'topics.batchBytesMax', value: '2MiB' }];
+  await t.throwsAsync(client.call({ call: 'alterSettings', changes, ifVersion: '1' }), refusal);
+  const message = { topic: 'conditional', value: 'tick' };
+  await t.throwsAsync(client.schedule(message, { cron: '@daily', ifVersion: 'none' }), refusal);
+}
+
 test.serial('the new client works with old nodes', async (t) => {
   const client = await open(t, 'new');
   await useClients(t, 'before', client, client);
@@ -66,7 +79,9 @@ test.serial('a roll under load of all five protocols, jobs and keyed actors lose
     await open(t, 'new', [cluster.node(3).server]),
   ];
   await useClients(t, 'mixed', newAtOld, oldAtNew);
-  await Promise.all([oldAtNew.close(), newAtOld.close()]);
+  const client = await open(t, 'new', [cluster.node(1).server]);
+  await refusesConditions(t, client);
+  await Promise.all([client.close(), oldAtNew.close(), newAtOld.close()]);
   await install(1, 'old');
   await install(1, 'new');
   await install(3, 'new');
