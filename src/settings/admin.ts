@@ -1,6 +1,6 @@
 /** The settings of the admin API, labelled metrics and alerts. */
 import { checkName, isInternal } from '../model/topics/topic.ts';
-import { boolean, integer, list, matchingOrEmpty, setting, time } from './parsers.ts';
+import { boolean, integer, list, matchingOrEmpty, secretSetting, setting, time } from './parsers.ts';
 
 export const adminRules = {
   'admin.api': setting(
@@ -20,14 +20,10 @@ export const adminRules = {
   ),
   'alerts.enabled': setting('Evaluate the alert rules.', boolean, true),
   'alerts.intervalMs': setting('Time between evaluations of the alert rules.', time(100, 3_600_000), 15_000),
-  'alerts.webhook': {
-    ...setting(
-      'URL that receives a JSON POST when an alert fires or clears.',
-      matchingOrEmpty('an http or https URL', (url) => /^https?:\/\//.test(url) && URL.canParse(url)),
-      '',
-    ),
-    secret: true,
-  },
+  'alerts.webhook': secretSetting(
+    'URL that receives a JSON POST when an alert fires or clears.',
+    matchingOrEmpty('an http or https URL', (url) => /^https?:\/\//.test(url) && URL.canParse(url)),
+  ),
   'alerts.topic': setting(
     'Topic that receives a JSON message when an alert fires or clears.',
     matchingOrEmpty('a topic name', (name) => checkName('topic', name).ok && !isInternal(name)),

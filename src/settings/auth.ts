@@ -6,10 +6,13 @@ import { LISTENERS } from '../model/listeners.ts';
 import {
   boolean,
   list,
+  listOf,
   oneOf,
   optionalText,
+  type Refuse,
   ratio,
   type SettingsOf,
+  secretSetting,
   setting,
   splitList,
   text,
@@ -26,14 +29,9 @@ const ENCRYPTION_KEY_CHARS_MIN = 32;
 /** In the first place of `auth.encryptionKeys`, this makes the node decrypt secrets but not encrypt them. */
 export const NO_ENCRYPTION = 'none';
 
-const listOf = (choices: readonly string[]) => list(choices.join(', '), (item) => choices.includes(item));
-
 export const authRules = {
   'auth.enabled': setting('Require a login, and deny everything that no ACL rule allows.', boolean, false),
-  'admin.password': {
-    ...setting('Initial password of the account admin. If empty, one is generated and shown once.', optionalText, ''),
-    secret: true,
-  },
+  'admin.password': secretSetting('Initial password of the account admin. If empty, one is generated and shown once.'),
   'auth.mechanisms': {
     ...setting('Accepted ways to log in.', listOf(MECHANISMS), MECHANISMS.join()),
     defaultText: 'all',
@@ -50,15 +48,12 @@ export const authRules = {
     0.5,
   ),
   'auth.jwtKeys': setting('Public keys that sign tokens: a JWKS URL, a JWKS file or a PEM file.', optionalText, ''),
-  'auth.jwtSecret': {
-    ...setting('Shared secret of tokens that are signed with HMAC.', optionalText, ''),
-    secret: true,
-  },
+  'auth.jwtSecret': secretSetting('Shared secret of tokens that are signed with HMAC.'),
   'auth.jwtIssuer': setting('Required issuer (iss) of tokens.', optionalText, ''),
   'auth.jwtAudience': setting('Required audience (aud) of tokens.', optionalText, ''),
   'auth.jwtUserClaim': setting('Claim that holds the user name.', text, 'sub'),
   'auth.httpUrl': setting('URL of a service that decides on logins without an account.', optionalText, ''),
-  'auth.httpToken': { ...setting('Bearer token that the node sends to auth.httpUrl.', optionalText, ''), secret: true },
+  'auth.httpToken': secretSetting('Bearer token that the node sends to auth.httpUrl.'),
   'auth.httpCacheMs': setting('How long a login that auth.httpUrl accepted is remembered.', time(0, DAY_MS), 60_000),
   'auth.httpStaleMs': setting(
     'How much longer such a login is accepted while the service is down.',
@@ -80,14 +75,10 @@ export const authRules = {
     oneOf('all-rules', 'own-rules', 'plain-ids'),
     'plain-ids',
   ),
-  'auth.encryptionKeys': {
-    ...setting(
-      'Keys for the signing keys and other secrets that the node stores. The first encrypts, and all decrypt.',
-      list('random keys', () => true),
-      '',
-    ),
-    secret: true,
-  },
+  'auth.encryptionKeys': secretSetting(
+    'Keys for the signing keys and other secrets that the node stores. The first encrypts, and all decrypt.',
+    list('random keys', () => true),
+  ),
   'auth.encryptionKeysFile': setting('File with the keys of auth.encryptionKeys, one per line.', optionalText, ''),
   'audit.enabled': setting('Keep the audit log even if auth.enabled is off.', boolean, false),
   'tls.cert': setting(
@@ -151,7 +142,7 @@ export const isSafeUrl = (url: string, allowsCleartext: boolean): boolean =>
 
 export function checkAuth(
   settings: AuthSettings & { readonly 'proxy.certificateListeners': string },
-  refuse: (key: keyof AuthSettings, message: string) => void,
+  refuse: Refuse<AuthSettings>,
 ): void {
   const { 'auth.jwtKeys': keys, 'auth.jwtSecret': secret } = settings;
   if ((settings['tls.cert'] === '') !== (settings['tls.key'] === ''))

@@ -9,7 +9,9 @@ import {
   integer,
   list,
   optionalText,
+  type Refuse,
   type SettingsOf,
+  secretSetting,
   setting,
   splitList,
   text,
@@ -31,31 +33,19 @@ export const clusterRules = {
   ),
   'cluster.host': setting('Address on which the embedded NATS endpoint listens for other nodes.', text, '127.0.0.1'),
   'cluster.port': setting('First port of the embedded NATS endpoint; each shard uses one.', integer(1, 65_471), 7626),
-  'cluster.nats': {
-    ...setting(
-      'NATS servers that carry traffic between nodes. If empty, nodes connect directly.',
-      list('nats://[user:password@]host:port', isNatsUrl),
-      '',
-    ),
-    secret: true,
-  },
+  'cluster.nats': secretSetting(
+    'NATS servers that carry traffic between nodes. If empty, nodes connect directly.',
+    list('nats://[user:password@]host:port', isNatsUrl),
+  ),
   'cluster.name': setting(
     'Subject prefix that separates clusters which share NATS servers.',
     { allowed: '1 to 64 letters, digits, _ or -', parse: (given) => /^[\w-]{1,64}$/.exec(stringOfInput(given))?.[0] },
     'callboard',
   ),
-  'cluster.token': {
-    ...setting('Shared secret that nodes must present to each other.', optionalText, ''),
-    secret: true,
-  },
-  'cluster.acceptedToken': {
-    ...setting(
-      'A second token that other nodes may present while cluster.token is being changed. "none" accepts nodes without a token.',
-      optionalText,
-      '',
-    ),
-    secret: true,
-  },
+  'cluster.token': secretSetting('Shared secret that nodes must present to each other.'),
+  'cluster.acceptedToken': secretSetting(
+    'A second token that other nodes may present while cluster.token is being changed. "none" accepts nodes without a token.',
+  ),
   'cluster.tlsCert': setting('PEM certificate file for TLS between nodes or to the NATS servers.', optionalText, ''),
   'cluster.tlsKey': setting('PEM private key file of cluster.tlsCert.', optionalText, ''),
   'cluster.tlsCa': setting(
@@ -115,11 +105,7 @@ export function defaultNodeId(settings: ClusterSettings): number {
 }
 
 /** @param mayBeOpen the endpoint listens on loopback, or `insecure` is set. */
-export function checkCluster(
-  settings: ClusterSettings,
-  mayBeOpen: boolean,
-  refuse: (key: keyof ClusterSettings, message: string) => void,
-): void {
+export function checkCluster(settings: ClusterSettings, mayBeOpen: boolean, refuse: Refuse<ClusterSettings>): void {
   if (!isClustered(settings)) {
     if (settings['cluster.nats'] !== '') refuse('cluster.nats', 'needs cluster.join, the names of the initial nodes');
     return;

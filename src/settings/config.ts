@@ -30,6 +30,7 @@ import {
   stateBytesOf,
 } from './memory.ts';
 import { checkOidc } from './oidc.ts';
+import type { Refuse } from './parsers.ts';
 import { checkRemote } from './remote.ts';
 import {
   environmentName,
@@ -118,7 +119,9 @@ export function resolveSettings(sources: Sources): Resolved {
     for (const one of given) {
       // Skip an empty YAML section, such as one whose entries are all commented out.
       if (one.value === null && settingKeys.some((key) => key.startsWith(`${one.key}.`))) continue;
-      const checked = check(one);
+      const checked = Object.hasOwn(rules, one.key)
+        ? checkSetting(one.key as SettingKey, one.value)
+        : unknownName(one.key, settingKeys);
       if (typeof checked === 'string') problems.push({ where: one.where, key: one.key, message: checked });
       else values.set(one.key, checked.value);
       origins.set(one.key, { from, where: one.where });
@@ -188,10 +191,6 @@ const withoutSecrets = (key: string, value: unknown): unknown => {
 };
 
 /** Returns the parsed value or an error message. */
-function check({ key, value }: Given): string | { readonly value: unknown } {
-  return Object.hasOwn(rules, key) ? checkSetting(key as SettingKey, value) : unknownName(key, settingKeys);
-}
-
 export function checkSetting(key: SettingKey, value: unknown): string | { readonly value: unknown } {
   const rule: Rule<unknown> = rules[key];
   const parsed = rule.parse(value);
@@ -237,7 +236,7 @@ export function conflictsOf(settings: Settings): { readonly key: SettingKey; rea
   return conflicts;
 }
 
-function checkSizes(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
+function checkSizes(settings: Settings, refuse: Refuse<Settings>): void {
   const { shards } = settings;
   const memory = minimumMemory(shards);
   if (settings.memory < memory)
@@ -270,7 +269,7 @@ function checkSizes(settings: Settings, refuse: (key: SettingKey, message: strin
 /**
  * The default session timeout and heartbeat interval must be within their bounds, and the interval must be the shorter.
  */
-function checkGroupTimes(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
+function checkGroupTimes(settings: Settings, refuse: Refuse<Settings>): void {
   for (const key of ['groups.sessionMs', 'groups.heartbeatMs'] as const) {
     const [least, most] = [settings[`${key}Min`], settings[`${key}Max`]];
     if (settings[key] < least) refuse(key, `must be at least ${key}Min, which is ${least}; it is ${settings[key]}`);
@@ -279,7 +278,8 @@ function checkGroupTimes(settings: Settings, refuse: (key: SettingKey, message: 
   if (settings['groups.heartbeatMs'] >= settings['groups.sessionMs'])
     refuse('groups.heartbeatMs', `must be less than groups.sessionMs, which is ${settings['groups.sessionMs']}`);
 }
-function checkPorts(settings: Settings, refuse: (key: SettingKey, message: string) => void): void {
+
+function checkPorts(settings: Settings, refuse: Refuse<Settings>): void {
   const keys = [...enabledListeners(settings).map(({ port }) => port), 'admin.port', 'amqp.managementPort'] as const;
   keys.forEach((key, index) => {
     const other = keys

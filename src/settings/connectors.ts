@@ -1,6 +1,6 @@
 /** The `connectors` setting. It holds the definitions as JSON; src/connectors checks them. */
 import { isRecord, tryParseJson } from '../base/json.ts';
-import { type Parser, setting } from './parsers.ts';
+import { type Parser, secretSetting } from './parsers.ts';
 
 const definitions: Parser<string> = {
   allowed: 'a YAML or JSON map of names and definitions',
@@ -12,8 +12,8 @@ const definitions: Parser<string> = {
 };
 
 export const connectorRules = {
-  connectors: {
-    ...setting('Connectors and rules by name. Changes in the settings file apply without a restart.', definitions, ''),
-    secret: true,
-  },
+  connectors: secretSetting(
+    'Connectors and rules by name. Changes in the settings file apply without a restart.',
+    definitions,
+  ),
 };

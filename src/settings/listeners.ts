@@ -1,7 +1,17 @@
 /** The settings that add listeners to a protocol or put a proxy in front, and which listeners a node opens. */
 import { parseRange } from '../base/address-range.ts';
 import { LISTENERS, type Listener, PLAIN_TWINS, usesQuic } from '../model/listeners.ts';
-import { boolean, integer, list, type Rule, type SettingsOf, setting, splitList } from './parsers.ts';
+import {
+  boolean,
+  integer,
+  list,
+  listOf,
+  type Refuse,
+  type Rule,
+  type SettingsOf,
+  setting,
+  splitList,
+} from './parsers.ts';
 
 /** With `auto`, a port that is in use causes a warning instead of a failed start. */
 type Enabled = boolean | 'auto';
@@ -31,7 +41,6 @@ const PROXY_LISTS = [
   'proxy.tlsListeners',
   'proxy.certificateListeners',
 ] as const;
-const listOf = (names: readonly string[]) => list(names.join(', '), (name) => names.includes(name));
 const port = integer(0, 65_535);
 
 export const listenerRules = {
@@ -80,21 +89,11 @@ export const listenerRules = {
 
 type ListenerSettings = SettingsOf<typeof listenerRules> & { readonly 'tls.cert': string };
 
-export function checkListeners(
-  settings: ListenerSettings,
-  refuse: (key: keyof typeof listenerRules, message: string) => void,
-): void {
+export function checkListeners(settings: ListenerSettings, refuse: Refuse<typeof listenerRules>): void {
   const enabled = enabledListeners(settings);
   for (const { name, port } of enabled)
     if (PLAIN_TWINS[name] && settings['tls.cert'] === '') refuse(port as 'mqtt.tlsPort', 'needs tls.cert and tls.key');
-  checkProxies(settings, refuse);
-}
-
-function checkProxies(
-  settings: ListenerSettings,
-  refuse: (key: keyof typeof listenerRules, message: string) => void,
-): void {
-  const open = [...enabledListeners(settings).map(({ name }) => name), 'admin'];
+  const open = [...enabled.map(({ name }) => name), 'admin'];
   if (PROXY_LISTS.every((key) => settings[key] === '') !== (settings['proxy.addresses'] === ''))
     refuse('proxy.addresses', 'must be set together with proxy.listeners, proxy.httpListeners or proxy.tlsListeners');
   for (const key of PROXY_LISTS)

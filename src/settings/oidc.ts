@@ -1,15 +1,23 @@
 /** The `oidc.*` settings: single sign-on for the portal. */
 import { hideUrlSecrets } from '../base/printable.ts';
 import { type AuthSettings, isSafeUrl } from './auth.ts';
-import { list, oneOf, optionalText, type SettingsOf, setting, splitList, text, time } from './parsers.ts';
+import {
+  list,
+  oneOf,
+  optionalText,
+  type Refuse,
+  type SettingsOf,
+  secretSetting,
+  setting,
+  splitList,
+  text,
+  time,
+} from './parsers.ts';
 
 export const oidcRules = {
   'oidc.issuer': setting('Issuer URL of the OpenID Connect provider for logins to the portal.', optionalText, ''),
   'oidc.clientId': setting("The portal's client id at the provider.", optionalText, ''),
-  'oidc.clientSecret': {
-    ...setting("The client's secret. Empty for a public client.", optionalText, ''),
-    secret: true,
-  },
+  'oidc.clientSecret': secretSetting("The client's secret. Empty for a public client."),
   'oidc.clientAuth': setting(
     'Send the secret in the body (client_secret_post) or in a header (client_secret_basic).',
     oneOf('post', 'basic'),
@@ -39,10 +47,7 @@ export type OidcSettings = SettingsOf<typeof oidcRules>;
 export const portalUrlsOf = (settings: OidcSettings): URL[] =>
   splitList(settings['oidc.portalUrls']).map((url) => new URL(url));
 
-export function checkOidc(
-  settings: OidcSettings & AuthSettings,
-  refuse: (key: keyof OidcSettings, message: string) => void,
-): void {
+export function checkOidc(settings: OidcSettings & AuthSettings, refuse: Refuse<OidcSettings>): void {
   const issuer = settings['oidc.issuer'];
   if (issuer === '') {
     for (const key of ['oidc.clientId', 'oidc.clientSecret', 'oidc.portalUrls'] as const)

@@ -108,6 +108,12 @@ export const optionalText: Parser<string> = {
   parse: (given) => (given === '' ? '' : text.parse(given)),
 };
 
+/** A setting that is empty by default, and whose value is never shown. */
+export const secretSetting = (description: string, parser = optionalText): Rule<string> => ({
+  ...setting(description, parser, ''),
+  secret: true,
+});
+
 export const splitList = (value: string): string[] =>
   value
     .split(',')
@@ -125,5 +131,10 @@ export function list(item: string, check: (item: string) => boolean): Parser<str
     },
   };
 }
+
+export const listOf = (choices: readonly string[]) => list(choices.join(', '), (item) => choices.includes(item));
+
+/** Reports a setting that breaks a constraint. */
+export type Refuse<Checked> = (key: keyof Checked, message: string) => void;
 
 export type SettingsOf<Rules> = { readonly [K in keyof Rules]: Rules[K] extends Rule<infer T> ? T : never };

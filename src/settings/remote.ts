@@ -6,7 +6,9 @@ import {
   oneOf,
   optionalText,
   type Parser,
+  type Refuse,
   type SettingsOf,
+  secretSetting,
   setting,
   text,
   time,
@@ -44,8 +46,6 @@ const url = (allowed: string, isValid: (given: string) => boolean): Parser<strin
 export const STORE_URLS =
   's3://bucket/prefix, file:///path, or webhdfs://host:port[,host:port]/path (swebhdfs for TLS)';
 
-const secret = (description: string) => ({ ...setting(description, optionalText, ''), secret: true });
-
 export const remoteRules = {
   'remote.url': setting(
     'Object store for tiered topics, the remote engine and the archive. The same on every node.',
@@ -67,10 +67,10 @@ export const remoteRules = {
   ),
   'remote.region': setting('S3 region. AWS_REGION or AWS_DEFAULT_REGION replaces the default.', text, 'us-east-1'),
   'remote.accessKey': setting("S3 access key id; empty uses the AWS SDK's default credentials.", optionalText, ''),
-  'remote.secretKey': secret('S3 secret access key.'),
-  'remote.sessionToken': secret('S3 session token, for temporary credentials.'),
+  'remote.secretKey': secretSetting('S3 secret access key.'),
+  'remote.sessionToken': secretSetting('S3 session token, for temporary credentials.'),
   'remote.user': setting('HDFS user name.', optionalText, ''),
-  'remote.token': secret('HDFS delegation token, used instead of the user name.'),
+  'remote.token': secretSetting('HDFS delegation token, used instead of the user name.'),
   'remote.tokenFile': setting(
     'File with the HDFS delegation token. It is read again for every request.',
     optionalText,
@@ -95,10 +95,7 @@ export const remoteRules = {
 
 export type RemoteSettings = SettingsOf<typeof remoteRules>;
 
-export function checkRemote(
-  settings: RemoteSettings,
-  refuse: (key: keyof RemoteSettings, message: string) => void,
-): void {
+export function checkRemote(settings: RemoteSettings, refuse: Refuse<RemoteSettings>): void {
   const url = settings['remote.url'];
   if (url.startsWith('s3:') && new URL(url).port !== '')
     refuse('remote.url', `must name a bucket, not a server; it is ${url}. Put the server's address in remote.endpoint`);

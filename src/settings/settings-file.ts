@@ -80,9 +80,7 @@ export function readSettingsFile(name: string, source: string): SettingsFile {
       const message = suspiciousCharacter(node.value);
       if (message === undefined) given.push({ key: path, value: node.value, where: where(at) });
       else problems.push({ where: where(at), key: path, message });
-    } else if (isSeq(node) && path !== '' && node.items.every(isScalar)) {
-      given.push({ key: path, value: node.toJSON(), where: where(at) });
-    } else if (isSeq(node) && path === 'plugins' && !hasAlias(node)) {
+    } else if (isSeq(node) && path !== '' && (node.items.every(isScalar) || (path === 'plugins' && !hasAlias(node)))) {
       given.push({ key: path, value: node.toJSON(), where: where(at) });
     } else if (node !== null || path !== '') {
       const message =
