@@ -12,6 +12,7 @@ import {
   integer,
   list,
   type SettingsOf,
+  sectionOf,
   setting,
   splitList,
   text,
@@ -106,15 +107,12 @@ export function amqpOptionsOf(
     },
   ];
   return {
+    ...sectionOf(settings, 'amqp'),
     vhosts: new Set(splitList(settings['amqp.vhosts'])),
     topicOf,
-    firstPartitionOnly: settings['amqp.firstPartitionOnly'],
     version,
     messageBytesMax,
     raisesTopics: bodyBytes > BODY_BYTES_DEFAULT,
     transactionBytesMax: Math.max(settings['amqp.transactionBytesMax'], messageBytesMax + MIB),
-    channelsMax: settings['amqp.channelsMax'],
-    heartbeatMs: settings['amqp.heartbeatMs'],
-    ackTimeoutMs: settings['amqp.ackTimeoutMs'],
   };
 }

@@ -12,6 +12,7 @@ import {
   list,
   oneOf,
   type SettingsOf,
+  sectionOf,
   setting,
   splitList,
   text,
@@ -140,7 +141,7 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
   const topic = settings['mqtt.topic'];
   const retainedTopic = `${topic}.retained`;
   return {
-    topic,
+    ...sectionOf(settings, 'mqtt'),
     retainedTopic,
     presets: [
       [
@@ -161,26 +162,7 @@ export function mqttOptionsOf(settings: SettingsOf<typeof mqttRules>, batchBytes
         { ...common, mqttPrefix: RETAINED_TOPIC_MARK, cleanup: 'compact', engine: 'local', durability: 'fsync' },
       ],
     ],
-    firstPartitionOnly: settings['mqtt.firstPartitionOnly'],
-    qos0: settings['mqtt.qos0'],
-    eventsTopic: settings['mqtt.eventsTopic'],
-    onDenied: settings['mqtt.onDenied'],
     packetBytesMax: Math.min(settings['mqtt.packetBytesMax'], batchBytesMax - RECORD_OVERHEAD_BYTES),
-    sessionsMax: settings['mqtt.sessionsMax'],
-    subscriptionsMax: settings['mqtt.subscriptionsMax'],
-    queuedMessagesMax: settings['mqtt.queuedMessagesMax'],
-    retainedMax: settings['mqtt.retainedMax'],
-    inflightMax: settings['mqtt.inflightMax'],
-    receiveMax: settings['mqtt.receiveMax'],
-    topicAliasesMax: settings['mqtt.topicAliasesMax'],
-    keepAliveMsMax: settings['mqtt.keepAliveMsMax'],
-    sessionExpiryMsMax: settings['mqtt.sessionExpiryMsMax'],
-    connectionsPerSecondMax: settings['mqtt.connectionsPerSecondMax'],
-    flappingConnectsMax: settings['mqtt.flappingConnectsMax'],
-    flappingWindowMs: settings['mqtt.flappingWindowMs'],
-    flappingBanMs: settings['mqtt.flappingBanMs'],
-    slowSubscriberMs: settings['mqtt.slowSubscriberMs'],
-    sysIntervalMs: settings['mqtt.sysIntervalMs'],
     rewrite: splitList(settings['mqtt.rewrite']).flatMap((rule) => parseRewriteRule(rule) ?? []),
     autoSubscribe: splitList(settings['mqtt.autoSubscribe']).flatMap((rule) => parseAutoSubscription(rule) ?? []),
   };

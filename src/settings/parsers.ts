@@ -138,3 +138,13 @@ export const listOf = (choices: readonly string[]) => list(choices.join(', '), (
 export type Refuse<Checked> = (key: keyof Checked, message: string) => void;
 
 export type SettingsOf<Rules> = { readonly [K in keyof Rules]: Rules[K] extends Rule<infer T> ? T : never };
+
+type Section<All, Name extends string> = {
+  readonly [Key in keyof All as Key extends `${Name}.${infer Rest}` ? Rest : never]: All[Key];
+};
+
+/** The settings of one section without their prefix, such as `port` for `mqtt.port`. */
+export function sectionOf<All extends object, Name extends string>(settings: All, name: Name): Section<All, Name> {
+  const own = Object.entries(settings).filter(([key]) => key.startsWith(`${name}.`));
+  return Object.fromEntries(own.map(([key, value]) => [key.slice(name.length + 1), value])) as Section<All, Name>;
+}

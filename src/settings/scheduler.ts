@@ -1,6 +1,6 @@
 /** The `scheduler.*` settings. */
 import { SCHEDULER_PARTITIONS } from '../model/ids.ts';
-import { integer, type SettingsOf, setting, time } from './parsers.ts';
+import { integer, type SettingsOf, sectionOf, setting, time } from './parsers.ts';
 
 const DAY_MS = 86_400_000;
 /** An entry takes about 26 bytes, and as much again during a snapshot. This allows entries a third of the memory. */
@@ -31,10 +31,7 @@ export const schedulerRules = {
 };
 
 export const schedulerLimitsOf = (settings: SettingsOf<typeof schedulerRules> & { readonly memory: number }) => ({
-  delayMsMax: settings['scheduler.delayMsMax'],
-  checkAfterMs: settings['scheduler.checkAfterMs'],
-  checkIntervalMs: settings['scheduler.checkIntervalMs'],
-  checksMax: settings['scheduler.checksMax'],
+  ...sectionOf(settings, 'scheduler'),
   messagesMax:
     settings['scheduler.messagesMax'] || Math.floor(settings.memory / MEMORY_BYTES_PER_MESSAGE / SCHEDULER_PARTITIONS),
 });
