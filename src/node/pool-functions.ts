@@ -11,28 +11,25 @@ import { repairJsonParse } from '../../runtime/json-parse.ts';
 import { freeBuffers } from '../../runtime/threads/collector.ts';
 import { compress, decompress } from '../compression/compression.ts';
 import { openLz4Frame } from '../compression/lz4-frame.ts';
-import { type BatchBodies, decompressBodies } from '../core/delivery/record-decoding.ts';
+import { decompressBodies } from '../core/delivery/record-decoding.ts';
 import {
   type CompactionTools,
-  type Filtered,
   type FilterPiece,
   filterPiece,
-  type KeysNoted,
   type KeysPiece,
   noteKeys,
 } from '../core/log/compaction/cleaner.ts';
 import { type ScanPiece, scanPiece } from '../core/log/inspect/checksum-scan.ts';
-import { firstOfTime, type TimeFound, type TimePiece } from '../core/log/partition/time-in-batch.ts';
-import { type FilteredBatches, type FilterInput, filterBatches } from '../core/log/search/filter-batches.ts';
-import { type KeyEntries, keyEntries } from '../core/log/search/key-entries.ts';
+import { firstOfTime, type TimePiece } from '../core/log/partition/time-in-batch.ts';
+import { type FilterInput, filterBatches } from '../core/log/search/filter-batches.ts';
+import { keyEntries } from '../core/log/search/key-entries.ts';
 import { encodeRun, type RunSources } from '../core/log/search/key-run.ts';
-import { type Matches, type SearchInput, searchBatches } from '../core/log/search/search-batches.ts';
-import { digestsOf, type RecordDigests } from '../core/mirror/digests.ts';
+import { type SearchInput, searchBatches } from '../core/log/search/search-batches.ts';
+import { digestsOf } from '../core/mirror/digests.ts';
 import { type SchemaIdSearch, schemaIdsIn } from '../core/mirror/schema-ids.ts';
-import type { Result } from '../model/faults.ts';
 import { MIB } from '../model/limits.ts';
-import { applyBatchPolicy, type BatchPolicy, type PreparedBatch } from '../records/batch-policy.ts';
-import { type AuditResult, auditBatches } from '../records/timestamp-audit.ts';
+import { applyBatchPolicy, type BatchPolicy } from '../records/batch-policy.ts';
+import { auditBatches } from '../records/timestamp-audit.ts';
 import type { TypedSource } from '../schemas/registry.ts';
 
 repairJsonParse();
@@ -53,9 +50,12 @@ function collectIfNeeded(): void {
   freeBuffers(GC_THRESHOLD_BYTES / 2);
 }
 
-function afterCollecting<T>(result: T): T {
-  collectIfNeeded();
-  return result;
+function collecting<Input, Output>(work: (input: Input) => Output): (input: Input) => Output {
+  return (input) => {
+    const output = work(input);
+    collectIfNeeded();
+    return output;
+  };
 }
 
 const tools: CompactionTools = {
@@ -75,42 +75,28 @@ const tools: CompactionTools = {
   },
 };
 
-export function scanSegment(piece: ScanPiece): number[] {
-  return scanPiece(piece, crc32c);
-}
+export const scanSegment = (piece: ScanPiece): number[] => scanPiece(piece, crc32c);
 
-export function noteSegmentKeys(piece: KeysPiece): KeysNoted {
-  return afterCollecting(noteKeys(piece, tools));
-}
+export const noteSegmentKeys = collecting((piece: KeysPiece) => noteKeys(piece, tools));
 
 /** Validates a produced batch that must be decompressed or recompressed. */
-export function prepareBatch({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }): Result<PreparedBatch> {
-  return afterCollecting(applyBatchPolicy(batch, demands, tools, crc32c));
-}
+export const prepareBatch = collecting(({ batch, demands }: { batch: Uint8Array; demands: BatchPolicy }) =>
+  applyBatchPolicy(batch, demands, tools, crc32c),
+);
 
 /** Looks up a timestamp inside a compressed batch. */
-export function findTime(piece: TimePiece): TimeFound {
-  return afterCollecting(firstOfTime(piece, tools));
-}
+export const findTime = collecting((piece: TimePiece) => firstOfTime(piece, tools));
 
-export function filterSegment(piece: FilterPiece): Filtered {
-  return afterCollecting(filterPiece(piece, tools));
-}
+export const filterSegment = collecting((piece: FilterPiece) => filterPiece(piece, tools));
 
 /** Finds the real max timestamps of a request's compressed batches. */
-export function auditTimestamps(batches: readonly Uint8Array[]): AuditResult[] {
-  return afterCollecting(auditBatches(batches, tools.decompress));
-}
+export const auditTimestamps = collecting((batches: readonly Uint8Array[]) => auditBatches(batches, tools.decompress));
 
 /** Decompresses the batches that a queue coordinator has read. */
-export function decompressBatches(bytes: Uint8Array): BatchBodies {
-  return afterCollecting(decompressBodies(bytes, tools.decompress));
-}
+export const decompressBatches = collecting((bytes: Uint8Array) => decompressBodies(bytes, tools.decompress));
 
 /** Applies a consumer's filter to the batches of a read. */
-export function filterFetched(input: FilterInput): Result<FilteredBatches | number[]> {
-  return afterCollecting(filterBatches(input, tools, crc32c));
-}
+export const filterFetched = collecting((input: FilterInput) => filterBatches(input, tools, crc32c));
 
 /** Returns a registered schema's layout as JSON, which is `null` if the schema cannot be parsed. */
 export async function layOutSchema(source: TypedSource): Promise<string> {
@@ -123,25 +109,17 @@ export async function layOutSchema(source: TypedSource): Promise<string> {
 }
 
 /** Lists the records of a compacted topic for a mirror's comparison. */
-export function digestRecords(bytes: Uint8Array): RecordDigests {
-  return afterCollecting(digestsOf(bytes, tools.decompress, crc32c));
-}
+export const digestRecords = collecting((bytes: Uint8Array) => digestsOf(bytes, tools.decompress, crc32c));
 
 /** Lists the schemas that a mirror must copy before these records. */
-export function findSchemaIds(search: SchemaIdSearch): number[][] {
-  return afterCollecting(schemaIdsIn(search, tools.decompress, crc32c));
-}
+export const findSchemaIds = collecting((search: SchemaIdSearch) => schemaIdsIn(search, tools.decompress, crc32c));
 
-export function findRecords(input: SearchInput): Matches {
-  return afterCollecting(searchBatches(input, tools.decompress));
-}
+export const findRecords = collecting((input: SearchInput) => searchBatches(input, tools.decompress));
 
-export function indexKeys(bytes: Uint8Array): KeyEntries {
-  return afterCollecting(keyEntries(bytes, tools.decompress));
-}
+export const indexKeys = collecting((bytes: Uint8Array) => keyEntries(bytes, tools.decompress));
 
-export function buildKeyRun(sources: RunSources): Uint8Array | null {
+export const buildKeyRun = collecting((sources: RunSources) => {
   const file = encodeRun(sources, crc32c);
   allocatedBytes += file?.length ?? 0;
-  return afterCollecting(file);
-}
+  return file;
+});
