@@ -27,6 +27,7 @@ import { reach } from '../runtime/net/reachability.ts';
 import { brokerNow, brokerTime, createBrokerTime, useBrokerTime } from '../runtime/platform/broker-now.ts';
 import { NodeClock } from '../runtime/platform/clock.ts';
 import { createLogger, createSharedLevel, type LoggerOptions, setLevel } from '../runtime/platform/logger.ts';
+import { deferred } from '../runtime/platform/promises.ts';
 import { NodeRandom } from '../runtime/platform/random.ts';
 import type { Logger } from '../runtime/ports.ts';
 import { System, type SystemOptions } from '../runtime/threads/system.ts';
@@ -151,15 +152,6 @@ export async function startNode({ engine, ...given }: NodeOptions = {}): Promise
     if (temporary && data !== undefined) await rm(data, { recursive: true, force: true });
     throw error;
   }
-}
-
-/** Equivalent of `Promise.withResolvers`, which Node 20 lacks. */
-function deferred<T>(): { promise: Promise<T>; resolve: (value: T) => void } {
-  let resolve!: (value: T) => void;
-  const promise = new Promise<T>((settle) => {
-    resolve = settle;
-  });
-  return { promise, resolve };
 }
 
 export interface RunOptions {

@@ -5,12 +5,14 @@
  * The timed lock is renewed twice a second, also on an idle node. When that or a shard's write fails, the watch writes a test
  * file, past the fence. It repeats that until the write succeeds. A slow write or a full disk is never a failure.
  */
+
 import { statSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type FolderError, volumeFailed } from '../../runtime/disk/data-directory.ts';
 import { isVolumeFailure } from '../../runtime/disk/disk-error.ts';
 import type { WriteFence } from '../../runtime/disk/write-fence.ts';
+import { deferred } from '../../runtime/platform/promises.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import { JOURNAL_FOLDER, PARTITIONS_FOLDER } from '../core/log/format/paths.ts';
 
@@ -34,8 +36,9 @@ export interface WatchOptions {
 }
 
 export class VolumeWatch {
+  readonly #failed = deferred<FolderError>();
   /** Resolves once a volume has failed for good. */
-  readonly failed: Promise<FolderError>;
+  readonly failed = this.#failed.promise;
   readonly #folder: string;
   readonly #fence: WriteFence;
   readonly #logger: Logger;
@@ -43,7 +46,6 @@ export class VolumeWatch {
   readonly #timer: NodeJS.Timeout;
   /** The folders whose failure no renewal of the timed lock would reveal. */
   readonly #unrenewed: readonly string[];
-  #onFailed: (error: FolderError) => void = () => {};
   #failure: { readonly folder: string; readonly error: Error } | null = null;
   #failedTests = 0;
   #isTesting = false;
@@ -61,9 +63,6 @@ export class VolumeWatch {
     this.#logger = logger;
     this.#write = test;
     this.#unrenewed = [...(process.platform === 'win32' ? [folder] : []), ...otherVolumes(folder)];
-    this.failed = new Promise((resolve) => {
-      this.#onFailed = resolve;
-    });
     this.#timer = setInterval(() => this.#tick(), tickMs).unref();
   }
 
@@ -124,7 +123,7 @@ export class VolumeWatch {
     this.#logger.error(fields, 'the volume has failed for good; stopping the node');
     this.close();
     this.#fence.revoke();
-    this.#onFailed(volumeFailed(folder, error));
+    this.#failed.resolve(volumeFailed(folder, error));
   }
 }
 

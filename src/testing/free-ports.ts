@@ -2,8 +2,10 @@
  * Finds free loopback ports for test nodes. A port is unbound until its node starts and after it is killed, so each process
  * takes its ports from blocks of its own, which it claims by listening on one more port.
  */
+
 import { randomInt } from 'node:crypto';
 import { createServer, type Server } from 'node:net';
+import { oneAtATime } from '../../runtime/platform/promises.ts';
 
 /** Below the ranges of outgoing connections and of port 0 settings. */
 const FIRST_PORT = 10_400;
@@ -15,14 +17,10 @@ const CLAIMS_MAX = 8;
 const claims: Server[] = [];
 let next = 0;
 let end = 0;
-let previous: Promise<unknown> = Promise.resolve();
+const inTurn = oneAtATime();
 
 /** Returns the first of `count` consecutive free ports. */
-export function freePorts(count = 1): Promise<number> {
-  const found = previous.then(() => find(count));
-  previous = Promise.allSettled([found]);
-  return found;
-}
+export const freePorts = (count = 1): Promise<number> => inTurn(() => find(count));
 
 async function find(count: number): Promise<number> {
   for (let attempt = 0; attempt < 500 && count <= BLOCK_PORTS; attempt++) {

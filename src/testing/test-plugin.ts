@@ -1,7 +1,9 @@
 /** Runs a plugin in a test's own process, with the code of the real host on a broker in memory and a manual clock. */
+
 import { setImmediate } from 'node:timers/promises';
 import { serialize } from 'node:v8';
 import type { LedPartition, PluginOutcome, Rejection } from '../../actors/plugins/contract.ts';
+import { deferred } from '../../runtime/platform/promises.ts';
 import { payloadOf } from '../base/strict-json.ts';
 import { CallboardError } from '../client/errors.ts';
 import type { OutgoingMessage } from '../client/message.ts';
@@ -350,10 +352,8 @@ export class TestedPlugin<Inbox = never> {
     for (const { retry, alarm } of this.#cursors.values()) for (const timer of [retry, alarm]) timer?.cancel();
     this.#cursors.clear();
     this.#isDown = false;
-    let onCrash = (): void => undefined;
-    this.#crashed = new Promise((resolve) => {
-      onCrash = resolve;
-    });
+    const crashed = deferred();
+    this.#crashed = crashed.promise;
     const isCurrent = (): boolean => this.#running === running && !this.#isDown;
     const logAt = (level: 'debug' | 'info' | 'warn' | 'error') => (text: string) =>
       void this.logs.push({ level, text: String(text) });
@@ -381,7 +381,7 @@ export class TestedPlugin<Inbox = never> {
         this.#isDown = true;
         this.crashes.push(isError(reason) ? reason : new Error(String(reason)));
         running.actor.kill();
-        onCrash();
+        crashed.resolve();
       },
     });
     this.#running = running;

@@ -3,6 +3,7 @@
 import { deserialize } from 'node:v8';
 import type { ConnectorCall } from '../../../actors/plugins/contract.ts';
 import type { Message } from '../../../runtime/actor.ts';
+import { oneAtATime } from '../../../runtime/platform/promises.ts';
 import { didYouMean } from '../../base/nearest.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Sample } from '../../model/activity/metrics.ts';
@@ -51,7 +52,7 @@ export class ConnectorHost implements Connectors {
   readonly #processes = new SharedProcesses();
   /** The connectors that not all nodes define alike. */
   #mismatched: ReadonlySet<string> = new Set();
-  #reloading: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
   #compareAt = 0;
   #tests = 0;
   #stopped = false;
@@ -75,14 +76,12 @@ export class ConnectorHost implements Connectors {
 
   /** Applies the valid definitions, and returns the problems of the others. */
   reload(): Promise<string[]> {
-    const result = this.#reloading.then(async () => {
+    return this.#inTurn(async () => {
       const problems = await this.#apply(false);
       const lines = problems.length === 0 ? [] : new ConfigError(problems).message.split('\n');
       if (lines.length > 0) this.#services.logger.error({ problems: lines }, 'refused a change of the connectors');
       return lines;
     });
-    this.#reloading = Promise.allSettled([result]);
-    return result;
   }
 
   stop(): void {

@@ -2,6 +2,7 @@
 
 import { basename } from 'node:path';
 import type { ManageCall } from '../../../actors/plugins/contract.ts';
+import { oneAtATime } from '../../../runtime/platform/promises.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { DISABLED_PLUGINS } from '../../model/components/components.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/components/plugins.ts';
@@ -17,7 +18,7 @@ export class PluginAdministration {
   readonly #pluginList: PluginList;
   readonly #broker: Broker;
   /** Serializes the changes that this node coordinates. */
-  #changing: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(pluginList: PluginList) {
     this.#pluginList = pluginList;
@@ -38,9 +39,7 @@ export class PluginAdministration {
     if (call.action === 'list') return this.#broadcast({ action: 'list', name: '' });
     const first = Math.min(...(await broker.gateway<NodeId[]>({ type: 'liveNodes' }))) as NodeId;
     if (first !== broker.node) return broker.gateway({ type: 'pluginCall', call }, first);
-    const result = this.#changing.then(() => this.#applyEverywhere(call));
-    this.#changing = Promise.allSettled([result]);
-    return result;
+    return this.#inTurn(() => this.#applyEverywhere(call));
   }
 
   async #applyEverywhere(call: ManageCall): Promise<PluginStatus[]> {

@@ -1,6 +1,7 @@
 /** One run of a plugin, from loading its module until it ends. */
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
+import { deferred } from '../../../runtime/platform/promises.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
 import type { Ask } from '../broker.ts';

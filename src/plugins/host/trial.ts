@@ -1,6 +1,8 @@
 /** New code or options on this node, from their loading until all nodes take them or none does. See changes.ts. */
+
 import { setTimeout } from 'node:timers/promises';
 import type { PluginChange } from '../../../actors/plugins/contract.ts';
+import { deferred } from '../../../runtime/platform/promises.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { Broker } from '../broker.ts';
 import type { Candidate, PluginSupervisor } from './supervisor.ts';
@@ -14,8 +16,7 @@ export class Trial {
   readonly plugin: PluginSupervisor;
   readonly #candidate: Candidate;
   readonly #isNew: boolean;
-  readonly #verdict: Promise<boolean>;
-  #resolve!: (isCommitted: boolean) => void;
+  readonly #verdict = deferred<boolean>();
   #isStarted = false;
   #isCommitted: boolean | undefined;
 
@@ -25,9 +26,6 @@ export class Trial {
     this.plugin = plugin;
     this.#candidate = candidate;
     this.#isNew = isNew;
-    this.#verdict = new Promise((resolve) => {
-      this.#resolve = resolve;
-    });
     void this.#abortWithout(change.coordinator, broker);
   }
 
@@ -35,13 +33,13 @@ export class Trial {
   async start(): Promise<void> {
     if (this.#isCommitted !== undefined) throw new Error('the change was given up');
     this.#isStarted = true;
-    await this.plugin.tryOut(this.#candidate, this.#verdict, this.#isNew);
+    await this.plugin.tryOut(this.#candidate, this.#verdict.promise, this.#isNew);
   }
 
   /** The first call counts. Returns whether the new code runs. */
   decide(commits: boolean): boolean {
     this.#isCommitted ??= commits && this.#isStarted;
-    this.#resolve(this.#isCommitted);
+    this.#verdict.resolve(this.#isCommitted);
     if (!this.#isStarted) this.#candidate.instance.kill('it was only checked');
     return this.#isCommitted;
   }

@@ -2,8 +2,10 @@
  * Finds the message whose handler ends the process, as an endless loop does. The host remembers only the latest announced
  * attempt. So after such an end, the handlers of all partitions run one at a time, each announced, until the batch is passed.
  */
+
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { StallKeeper, Stalls } from '../worker/consumer.ts';
+import { oneAtATime } from '../../../runtime/platform/promises.ts';
 import type { Stall } from '../worker-protocol.ts';
 
 /** One crash may have had another cause, such as an operator's signal. */
@@ -13,7 +15,7 @@ const SUSPECTS_MAX = 2_000;
 export class CrashFinder {
   readonly #stalls: Stalls;
   readonly #keeper: StallKeeper;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(stalls: Stalls, keeper: StallKeeper) {
     this.#stalls = stalls;
@@ -36,7 +38,7 @@ export class CrashFinder {
   }
 
   alone<T>(stall: Stall, suspect: string, handler: () => T | Promise<T>): Promise<T> {
-    const result = this.#tail.then(async () => {
+    return this.#inTurn(async () => {
       await this.#keeper.attempt({ ...stall, suspects: [...(stall.suspects ?? []), suspect].slice(-SUSPECTS_MAX) });
       try {
         return await handler();
@@ -44,7 +46,5 @@ export class CrashFinder {
         await this.#keeper.attempt(null);
       }
     });
-    this.#tail = Promise.allSettled([result]);
-    return result;
   }
 }

@@ -10,7 +10,9 @@
  *
  * Handlers start during a round, which ends after a time or a size. The cursor then commits, and begins the next.
  */
+
 import { setImmediate } from 'node:timers/promises';
+import { deferred } from '../../../runtime/platform/promises.ts';
 import { Fifo } from '../../client/fifo.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { ActorRecord } from '../../model/components/keyed-actors.ts';
@@ -103,13 +105,7 @@ export class Scheduler {
 
   /** Resolves when the next handler ends. Undefined if none is running. */
   get nextEnd(): Promise<void> | undefined {
-    if (this.running > 0 && this.#nextEnd === undefined) {
-      let resolve!: () => void;
-      const promise = new Promise<void>((settle) => {
-        resolve = settle;
-      });
-      this.#nextEnd = { promise, resolve };
-    }
+    if (this.running > 0) this.#nextEnd ??= deferred();
     return this.#nextEnd?.promise;
   }
 

@@ -9,6 +9,7 @@
 import { setTimeout } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { oneAtATime } from '../../../runtime/platform/promises.ts';
 import { appendTo } from '../../base/collections.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
@@ -85,7 +86,7 @@ export class Task {
   readonly #source: LedPartition;
   #session: Session | null = null;
   #state: State | undefined;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(tools: TaskTools, source: LedPartition) {
     this.#tools = tools;
@@ -138,12 +139,6 @@ export class Task {
       if (!start.isCommitted) await offsetStore.commit(start.offset, new Map(), []);
       return offsetStore;
     });
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#tail.then(work);
-    this.#tail = Promise.allSettled([result]);
-    return result;
   }
 
   async #openSession(partition: LedPartition): Promise<Session> {

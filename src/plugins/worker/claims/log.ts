@@ -8,6 +8,7 @@
 
 import { setTimeout } from 'node:timers/promises';
 import { brokerNow } from '../../../../runtime/platform/broker-now.ts';
+import { oneAtATime } from '../../../../runtime/platform/promises.ts';
 import type { OutgoingMessage } from '../../../client/message.ts';
 import type { ReceivedMessage } from '../../../client/received-message.ts';
 import type { Offset, PartitionId, PartitionIndex } from '../../../model/ids.ts';
@@ -121,7 +122,7 @@ export class ClaimLog {
   readonly #name: string;
   readonly #targets: Targets;
   #view: View | undefined;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #inTurn = oneAtATime();
 
   constructor(broker: Broker, group: string, targets: Targets) {
     this.#broker = broker;
@@ -193,9 +194,7 @@ export class ClaimLog {
   }
 
   #catchUp(state: Topic, msMax: number): Promise<View | undefined> {
-    const result = this.#tail.then(() => this.#read(state, performance.now() + msMax));
-    this.#tail = Promise.allSettled([result]);
-    return result;
+    return this.#inTurn(() => this.#read(state, performance.now() + msMax));
   }
 
   async #read(state: Topic, endAt: number): Promise<View | undefined> {
