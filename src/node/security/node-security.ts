@@ -21,11 +21,11 @@ import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
 import { id } from '../../model/ids.ts';
 import { Refusal } from '../../model/refusal.ts';
 import type { AccessReply, AccessRequest } from '../../requests/calls/access.ts';
-import { hasEncryptionKeys, keepsAuditLog, policyOptionsOf, tlsOf } from '../../settings/auth.ts';
+import { acceptsTokens, hasEncryptionKeys, keepsAuditLog, policyOptionsOf, tlsOf } from '../../settings/auth.ts';
 import { isClustered } from '../../settings/cluster.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { AuditLog } from './audit-log.ts';
-import type { SecurityService } from './service.ts';
+import type { SecurityService, ServiceOptions } from './service.ts';
 import type { SecurityCall } from './shard-security.ts';
 import { PolicyStore } from './store.ts';
 
@@ -173,13 +173,13 @@ export class NodeSecurity implements ServiceSecurity {
   }
 
   #load(): Promise<SecurityService> {
-    this.#service ??= import('./service.ts').then(async ({ createService }) => {
+    this.#service ??= import('./service.ts').then(async ({ SecurityService }) => {
       if (this.#settings['auth.httpUrl'] !== '')
         this.addAuthenticator(
           (await import('./http-authenticator.ts')).httpAuthenticator(this.#settings, this.#logger),
         );
       void this.#store.follow(this.#closing.signal);
-      return createService({
+      const options: ServiceOptions = {
         settings: this.#settings,
         logger: this.#logger,
         authenticators: this.#authenticators,
@@ -187,7 +187,9 @@ export class NodeSecurity implements ServiceSecurity {
         node: id(this.#settings.node),
         ask: (to, message, timeoutMs) => this.#system.ask(to, message, timeoutMs),
         auditLog: this.#auditLog,
-      });
+      };
+      const jwt = acceptsTokens(this.#settings) ? await import('./jwt.ts') : null;
+      return new SecurityService(options, jwt?.jwtVerifier(this.#settings, this.#logger) ?? null);
     });
     return this.#service;
   }

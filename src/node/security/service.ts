@@ -12,7 +12,7 @@ import { Refusal } from '../../model/refusal.ts';
 import { type Ask, Broker, faultOf } from '../../plugins/broker.ts';
 import { PluginOptions } from '../../plugins/plugin-options.ts';
 import type { AccessReply, AccessRequest, UserDescription } from '../../requests/calls/access.ts';
-import { acceptsSecrets, acceptsTokens, hasEncryptionKeys } from '../../settings/auth.ts';
+import { acceptsSecrets, hasEncryptionKeys } from '../../settings/auth.ts';
 import { type Keyring, keyringOf } from '../../settings/keyring.ts';
 import { defaultShards } from '../../settings/memory.ts';
 import type { Settings } from '../../settings/settings.ts';
@@ -48,14 +48,6 @@ export interface ServiceOptions extends Pick<LoginOptions, 'logger' | 'authentic
   readonly node: NodeId;
   readonly ask: Ask;
   readonly auditLog: AuditLog;
-}
-
-export async function createService(options: ServiceOptions): Promise<SecurityService> {
-  const { settings } = options;
-  return new SecurityService(
-    options,
-    acceptsTokens(settings) ? (await import('./jwt.ts')).jwtVerifier(settings, options.logger) : null,
-  );
 }
 
 function describeUser({ name, admin, scram, signingKey, previous }: Account): UserDescription {

@@ -44,7 +44,7 @@ export class PluginList {
   /** Undefined until it has been read. No plugin starts before. */
   #disabled: ReadonlySet<string> | undefined;
   #isFollowing = false;
-  #stopped = false;
+  isStopped = false;
   /** The version of the added plugins that `all` reflects. */
   addedVersion = 0;
   /** The latest change in which this node has taken part. */
@@ -76,10 +76,6 @@ export class PluginList {
   get declarations(): Map<string, Declaration> {
     const manifests = [...this.all, ...this.attached].map(({ manifest }) => manifest);
     return new Map(manifests.flatMap(({ name, declaration }) => (declaration ? [[name, declaration]] : [])));
-  }
-
-  get isStopped(): boolean {
-    return this.#stopped;
   }
 
   named(name: string): PluginSupervisor | undefined {
@@ -117,7 +113,7 @@ export class PluginList {
           manifest,
         })));
     const { source, instance, manifest } = candidate;
-    if (this.#stopped || this.#lastChange !== change.id) {
+    if (this.isStopped || this.#lastChange !== change.id) {
       instance.kill('it is not needed');
       throw new Error('the node is stopping, or another change has begun');
     }
@@ -168,11 +164,11 @@ export class PluginList {
 
   /** Resolves once `all` reflects this version of the added plugins, or the node is stopping. */
   async reach(version: number): Promise<void> {
-    while (this.addedVersion < version && !this.#stopped) await once(this.#applied, 'applied');
+    while (this.addedVersion < version && !this.isStopped) await once(this.#applied, 'applied');
   }
 
   async stop(): Promise<void> {
-    this.#stopped = true;
+    this.isStopped = true;
     this.#applied.emit('applied');
     this.trial?.decide(false);
     await Promise.all([
@@ -187,10 +183,10 @@ export class PluginList {
     apply: (documents: readonly MetadataDocument[], version: number) => Promise<void>,
   ): Promise<void> {
     let knownVersion = -1;
-    while (!this.#stopped) {
+    while (!this.isStopped) {
       try {
         const { version, documents } = await this.broker.readDocuments(namespace, knownVersion, LONG_POLL_MS);
-        if (version === knownVersion || this.#stopped) continue;
+        if (version === knownVersion || this.isStopped) continue;
         await apply(documents, version);
         knownVersion = version;
       } catch {
@@ -226,7 +222,7 @@ export class PluginList {
 
   async #applyAdded(documents: readonly MetadataDocument[], version: number): Promise<void> {
     if (documents.length > 0) await this.broker.gateway({ type: 'followTopics' });
-    if (this.#stopped) return;
+    if (this.isStopped) return;
     const before = this.#added;
     const loading: Promise<unknown>[] = [];
     this.#added = new Map();

@@ -121,7 +121,8 @@ export class PluginSupervisor {
   #crashingSince = 0;
   /** When it last left the state `running`. */
   #ranAt = Number.NEGATIVE_INFINITY;
-  #stalls: readonly Stall[] = [];
+  /** The partitions whose last attempt has failed. */
+  stalls: readonly Stall[] = [];
   /** The waits of the process that has crashed. */
   #waits: readonly Wait[] = [];
   #calls = 0;
@@ -173,22 +174,17 @@ export class PluginSupervisor {
     const { stallMs = STALL_MS } = this.#source;
     const now = machineMs();
     const waits = this.#instance?.report.waits ?? [];
-    const stalls = this.#stalls.map(({ place, offset, error, since = now }) => ({
+    const stalls = this.stalls.map(({ place, offset, error, since = now }) => ({
       ...{ since, isFailure: true },
       text: `${place} offset ${offset}: ${error}`,
     }));
     const unexplained = waits.filter(
       ({ isFailure, since, partition }) =>
-        !isFailure && now - since >= stallMs && !this.#stalls.some((stall) => stall.partition === partition),
+        !isFailure && now - since >= stallMs && !this.stalls.some((stall) => stall.partition === partition),
     );
     return [...waits.filter(({ isFailure }) => isFailure), ...stalls, ...unexplained]
       .slice(0, WAITS_MAX)
       .map(({ text, isFailure, since }) => ({ text, isFailure, since: dateOf(since) }));
-  }
-
-  /** The partitions whose last attempt has failed. */
-  get stalls(): readonly Stall[] {
-    return this.#stalls;
   }
 
   /** Set while the plugin is down after a crash, or has only just restarted. */
@@ -447,10 +443,10 @@ export class PluginSupervisor {
   #start(instance: PluginInstance, isTrial: boolean): Promise<boolean> {
     const onStalls = (stalls: readonly Stall[]): void => {
       if (this.#instance !== instance) return;
-      this.#stalls = stalls;
+      this.stalls = stalls;
       this.#lastError = stalls.at(-1)?.error ?? this.#lastError;
     };
-    const started = instance.start({ stalls: this.#stalls, waits: this.#waits }, onStalls, isTrial);
+    const started = instance.start({ stalls: this.stalls, waits: this.#waits }, onStalls, isTrial);
     this.#starting = instance;
     this.#dispatch();
     return started;
@@ -483,7 +479,7 @@ export class PluginSupervisor {
   async #retire(state: ProcessState): Promise<void> {
     const instance = this.#instance;
     this.#instance = null;
-    this.#stalls = [];
+    this.stalls = [];
     this.#waits = [];
     this.#backoffMs = BACKOFF_MS_MIN;
     clearTimeout(this.#restartTimer);
@@ -511,7 +507,7 @@ export class PluginSupervisor {
     this.#lastError = reason.split('\n', 1)[0] as string;
     this.#restarts++;
     this.#crashedAt = [...this.#recentCrashes(), performance.now()];
-    if (attempt !== null) this.#stalls = withStall(this.#stalls, attempt, this.#lastError);
+    if (attempt !== null) this.stalls = withStall(this.stalls, attempt, this.#lastError);
     if (isExcused) {
       this.#restartNow();
       return;

@@ -17,7 +17,7 @@ import { Consumption } from '../worker/consumption.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import type { StoreMeter } from '../worker/transactional-offset-store.ts';
-import type { Stall, Wait } from '../worker-protocol.ts';
+import type { Stall } from '../worker-protocol.ts';
 import { ActorCursor, type PartitionServices } from './actor-cursor.ts';
 import { CrashFinder } from './crash-finder.ts';
 import { Growth } from './growth.ts';
@@ -33,12 +33,12 @@ const SETUP_RETRY_MS = 1_000;
 
 export class KeyedConsumption extends Consumption {
   readonly reopensOnGrowth: string;
+  override readonly versions: Versions;
   protected override readonly meter: StoreMeter;
   readonly #tools: KeyedTools;
   readonly #services: PartitionServices;
   readonly #growth: Growth;
   readonly #setup: Setup;
-  readonly #versions: Versions;
   /** Partitions that open at the same time share it. */
   #preparing: Promise<void> | undefined;
 
@@ -52,21 +52,21 @@ export class KeyedConsumption extends Consumption {
     this.#growth = new Growth(tools);
     this.#tools = tools;
     this.#setup = new Setup(tools);
-    this.#versions = new Versions(tools);
+    this.versions = new Versions(tools);
     this.meter = { create: () => new MeteredValues(), check: () => memory.checkLoad() };
     this.#services = {
       stalls: this.stalls,
       finder: new CrashFinder(this.stalls, tools.keeper),
       memory,
       watermark: new Watermark(tools, (topic) => topic.name !== tools.topics.repartition && this.reads(topic)),
-      versions: this.#versions,
+      versions: this.versions,
       committed: () => this.#measure(),
     };
   }
 
   protected override async checkActors(): Promise<void> {
     await this.#setup.check();
-    await this.#versions.check();
+    await this.versions.check();
   }
 
   override async start(stalls: readonly Stall[]): Promise<void> {
@@ -79,19 +79,7 @@ export class KeyedConsumption extends Consumption {
   }
 
   override async choose(led: readonly LedPartition[]): Promise<readonly LedPartition[]> {
-    return (await this.#versions.choose(led)).filter(({ topic }) => this.reads(topic));
-  }
-
-  override mustChooseAgain(): Promise<boolean> {
-    return this.#versions.poll();
-  }
-
-  override get waiting(): string | undefined {
-    return this.#versions.waiting;
-  }
-
-  override get waits(): Wait[] {
-    return this.#versions.waits;
+    return (await this.versions.choose(led)).filter(({ topic }) => this.reads(topic));
   }
 
   override assigned(partitions: ReadonlySet<PartitionId>): void {
@@ -108,7 +96,7 @@ export class KeyedConsumption extends Consumption {
     const offsetStore = await this.openOffsetStore(partition, restartAt);
     const { version } = partitionRecordOf(this.#tools, offsetStore);
     // The cluster's mark lacks this version after a restore, or after a crash that followed the commit.
-    await this.#versions.record(version);
+    await this.versions.record(version);
     if (version > this.#tools.version) throw newerVersion(version, this.#tools.version);
     return this.#growth.cursorOn(partition, offsetStore, (repartition) =>
       this.#run(partition, offsetStore, repartition),

@@ -61,6 +61,8 @@ export class Scheduler {
   readonly residents = new Map<string, Resident>();
   /** How many handlers have started and not finished. */
   running = 0;
+  /** Whether a step has ended since the last harvest. */
+  hasResults = false;
   readonly #scope: ActivationScope;
   readonly #reader: HeldReader;
   readonly #bufferedBytesMax: number;
@@ -69,7 +71,6 @@ export class Scheduler {
   readonly #entering: Record<Origin, number> = { reader: 0, due: 0, held: 0 };
   /** Those that have changed since the last harvest. */
   #touched: Resident[] = [];
-  #hasResults = false;
   #turns = 0;
   #bufferedBytes = 0;
   #roundEndsAt = 0;
@@ -89,18 +90,13 @@ export class Scheduler {
     return this.#roundBytes >= ROUND_BYTES || performance.now() >= this.#roundEndsAt;
   }
 
-  /** Whether a step has ended since the last harvest. */
-  get hasResults(): boolean {
-    return this.#hasResults;
-  }
-
   get hasChanged(): boolean {
     return this.#touched.length > 0;
   }
 
   /** Whether another round would make progress without waiting for a handler. */
   get hasWork(): boolean {
-    return this.#hasResults || this.#broken !== undefined || this.#wantsRead || (this.#ready.size > 0 && this.#hasSlot);
+    return this.hasResults || this.#broken !== undefined || this.#wantsRead || (this.#ready.size > 0 && this.#hasSlot);
   }
 
   /** Resolves when the next handler ends. Undefined if none is running. */
@@ -177,7 +173,7 @@ export class Scheduler {
   /** Takes the results for a commit. Handlers may go on meanwhile. */
   harvest(mayCopy: boolean): Harvest[] {
     const touched = this.#touched;
-    [this.#touched, this.#hasResults, this.#turns] = [[], false, 0];
+    [this.#touched, this.hasResults, this.#turns] = [[], false, 0];
     return touched.map((resident) => this.#harvestOf(resident, mayCopy));
   }
 
@@ -300,7 +296,7 @@ export class Scheduler {
   }
 
   #stepped(resident: Resident): void {
-    this.#hasResults = true;
+    this.hasResults = true;
     this.#touch(resident);
     this.#schedule(resident);
   }

@@ -42,32 +42,17 @@ export interface ActorServices {
   readonly deadlineMs: number;
   readonly clock: PluginClock;
   readonly failures: HandlerFailures;
-  readonly api: Pick<
-    Context,
-    | 'options'
-    | 'now'
-    | 'expiryGraceMs'
-    | 'state'
-    | 'log'
-    | 'nodes'
-    | 'clusterId'
-    | 'publish'
-    | 'topic'
-    | 'readTopic'
-    | 'decoder'
-    | 'count'
-    | 'gauge'
-  >;
+  readonly api: Omit<Context, 'self' | 'send' | 'after' | 'every' | 'spawn' | 'stop'>;
   send(from: ActorAddress, to: ActorAddress<never>, message: unknown): Promise<Delivery>;
   /** Ends the plugin's process. */
   crash(reason: unknown): void;
 }
 
 export class PluginActor {
+  readonly context: Context;
   readonly #services: ActorServices;
   readonly #create: () => Behavior<unknown, unknown>;
   readonly #parent: PluginActor | null;
-  readonly #context: Context;
   readonly #deadlines = new Set<NodeJS.Timeout>();
   readonly #children = new Map<string, PluginActor>();
   readonly #timers = new Set<Timer>();
@@ -88,7 +73,7 @@ export class PluginActor {
     this.#services = services;
     this.#create = create;
     this.#parent = parent;
-    this.#context = {
+    this.context = {
       ...services.api,
       self,
       send: (to, message) => services.send(self, to, message),
@@ -97,10 +82,6 @@ export class PluginActor {
       spawn: (name, createChild) => this.#spawn(name, createChild as () => Behavior<unknown, unknown>),
       stop: (child) => this.#stopChild(child),
     };
-  }
-
-  get context(): Context {
-    return this.#context;
   }
 
   get isFull(): boolean {
@@ -147,7 +128,7 @@ export class PluginActor {
     }, deadlineMs);
     this.#deadlines.add(deadline);
     try {
-      return await handler(this.#context);
+      return await handler(this.context);
     } finally {
       clearTimeout(deadline);
       this.#deadlines.delete(deadline);
@@ -190,19 +171,19 @@ export class PluginActor {
   /** An error costs only the message. A child also starts again, with fresh state. */
   async #receive(message: unknown, from: ActorAddress): Promise<void> {
     const { failures } = this.#services;
-    const handle = (): unknown => this.#behavior?.receive?.(message, this.#context, from);
+    const handle = (): unknown => this.#behavior?.receive?.(message, this.context, from);
     if (this.#parent === null) return void (await failures.contain('receive', handle));
     try {
       await failures.within(CHILD, handle);
     } catch (error) {
-      failures.report(CHILD, error, `(${this.#context.self.actor})`);
+      failures.report(CHILD, error, `(${this.context.self.actor})`);
       this.#release();
     }
   }
 
   #incarnate(): unknown {
     this.#behavior = this.#create();
-    return this.#behavior.start?.(this.#context);
+    return this.#behavior.start?.(this.context);
   }
 
   async #attempt(handler: (context: Context) => unknown, onLate?: () => void): Promise<boolean> {
@@ -221,7 +202,7 @@ export class PluginActor {
     this.#crashedAt = [...this.#crashedAt.filter((at) => now - at < CRASH_WINDOW_MS), now];
     this.#release();
     if (this.#parent !== null && this.#crashedAt.length <= CRASHES_MAX) {
-      this.#services.failures.report(CHILD, error, `(${this.#context.self.actor})`);
+      this.#services.failures.report(CHILD, error, `(${this.context.self.actor})`);
       return;
     }
     this.#ended = true;
@@ -243,7 +224,7 @@ export class PluginActor {
       name,
       `an unused name of ${PLUGIN_NAME_HELP}`,
     );
-    const { self } = this.#context;
+    const { self } = this.context;
     const address = { ...self, actor: self.actor === undefined ? name : `${self.actor}/${name}` };
     const child = new PluginActor(this.#services, address, create, this);
     this.#children.set(name, child);
@@ -254,7 +235,7 @@ export class PluginActor {
   async #stopChild({ actor = '' }: ActorAddress<never>): Promise<void> {
     const name = actor.slice(actor.lastIndexOf('/') + 1);
     const child = this.#children.get(name);
-    if (child === undefined || child.#context.self.actor !== actor) return;
+    if (child === undefined || child.context.self.actor !== actor) return;
     this.#children.delete(name);
     await child.stop();
   }

@@ -7,7 +7,8 @@ import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { faultOf } from '../broker.ts';
-import type { Stall, Wait } from '../worker-protocol.ts';
+import type { Versions } from '../keyed/versions.ts';
+import type { Stall } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
 import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
 import { firstStartOf, noteStart, startIn } from './first-start.ts';
@@ -27,6 +28,8 @@ function refuseStore(): never {
 export class Consumption implements TailedSource {
   readonly stalls: Stalls;
   readonly selection: TailedSource['selection'];
+  /** Only keyed actors have versions. */
+  readonly versions: Versions | undefined;
   protected readonly tools: ConsumerTools;
   protected readonly meter: StoreMeter | undefined;
   readonly #keyOrder: KeyOrder;
@@ -84,21 +87,6 @@ export class Consumption implements TailedSource {
     const { broker, plan } = this.tools;
     if (!hasStorePerPartition(plan) || (await broker.findTopic(plan.retryTopic)) === null) return led;
     return [...led, ...redrivenFor(plan, led, await broker.topics())];
-  }
-
-  /** Whether {@link choose} would decide otherwise now, although no topic or leader has changed. Called regularly. */
-  async mustChooseAgain(): Promise<boolean> {
-    return false;
-  }
-
-  /** Why this node leaves its partitions to other nodes for now, if it does. */
-  get waiting(): string | undefined {
-    return undefined;
-  }
-
-  /** The failures that concern all partitions. */
-  get waits(): Wait[] {
-    return [];
   }
 
   /** While the same plugin reads the source of a mirrored topic, the mirror brings its offsets, store and output. */

@@ -154,8 +154,8 @@ export class RunningPlugin {
       partitions: this.consumption ? (this.#tailers[0] as Tailer).partitions : 0,
       ...(this.consumption && { consumed: { ...(this.#tailers[0] as Tailer).consumed } }),
       runsSingleton: this.singleton?.isRunning === true,
-      waiting: this.consumption?.waiting,
-      waits: [...this.#tailers, this.singleton, this.#unread, this.consumption]
+      waiting: this.consumption?.versions?.waiting,
+      waits: [...this.#tailers, this.singleton, this.#unread, this.consumption?.versions]
         .flatMap((part) => part?.waits ?? [])
         .sort((one, other) => Number(other.isFailure) - Number(one.isFailure) || one.since - other.since)
         .slice(0, WAITS_MAX),
@@ -166,7 +166,7 @@ export class RunningPlugin {
   checkOtherNodes(): void {
     if (this.#startingConsumers === undefined) return;
     void this.#unread?.check();
-    void this.consumption?.mustChooseAgain().then((must) => must && this.refreshPartitions());
+    void this.consumption?.versions?.poll().then((must) => must && this.refreshPartitions());
   }
 
   /** The stalls and waits are those that the plugin's previous process left. */

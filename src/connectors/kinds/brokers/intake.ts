@@ -24,7 +24,7 @@ export class Intake<Receipt> {
   #bytes = 0;
   #onRoom: (() => void)[] = [];
   #storing: Promise<void> | undefined;
-  #isClosed = false;
+  isClosed = false;
 
   constructor(context: SourceContext, lifetime: Lifetime, acknowledge: Acknowledge<Receipt>) {
     this.#context = context;
@@ -37,20 +37,16 @@ export class Intake<Receipt> {
     return this.#bytes >= WAITING_BYTES_MAX;
   }
 
-  get isClosed(): boolean {
-    return this.#isClosed;
-  }
-
   /** Stores and acknowledges no further message, so that the other broker keeps them. */
   close(): void {
-    this.#isClosed = true;
+    this.isClosed = true;
     [this.#messages, this.#receipts, this.#bytes] = [new Map(), [], 0];
     for (const then of this.#onRoom.splice(0)) then();
   }
 
   /** A null message is only acknowledged, and counts as filtered. */
   add(message: InboundMessage | null, receipt: Receipt): void {
-    if (this.#isClosed || this.#context.signal.aborted) return;
+    if (this.isClosed || this.#context.signal.aborted) return;
     if (message !== null) this.#messages.set(message, receipt);
     this.#receipts.push(receipt);
     this.#bytes += MESSAGE_BYTES + (message?.value?.length ?? 0);
