@@ -10,7 +10,6 @@ import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import { PARTITION_KEY, type PartitionRecord } from '../../model/components/keyed-actors.ts';
 import type { Offset } from '../../model/ids.ts';
-import type { Stalls } from '../worker/consumer.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
@@ -39,7 +38,6 @@ const BACKLOG_MS = 20;
 const SEARCHED_OFFSETS_MIN = 100;
 
 export interface PartitionServices {
-  readonly stalls: Stalls;
   readonly finder: CrashFinder;
   readonly memory: ActorMemory;
   readonly watermark: Watermark;
@@ -175,13 +173,13 @@ export class ActorCursor implements Cursor {
 
   /** Runs handlers, and commits their results. If the process ends meanwhile, the host knows where to search for the cause. */
   async #round(start: () => Promise<void>, isReading: boolean): Promise<void> {
-    const { finder, stalls } = this.#services;
+    const { finder } = this.#services;
     const scheduler = this.#scheduler;
     const until = isReading ? this.offset + SEARCHED_OFFSETS_MIN + this.#lastReadOffsets : 0;
     const stall = finder.stallOf(this.#partition, this.offset, until);
     const earlier = this.#withdraw;
     this.#scope.search = finder.isSearching ? { finder, stall } : undefined;
-    this.#withdraw = finder.isSearching ? undefined : await stalls.announce(stall);
+    this.#withdraw = finder.isSearching ? undefined : await this.#tools.stalls.announce(stall);
     earlier?.();
     this.progress?.awaits("its actors' handlers");
     scheduler.beginRound();
@@ -331,7 +329,7 @@ export class ActorCursor implements Cursor {
    * already waiting have none either, so they are searched for a time.
    */
   #endSearch(next: Offset, hasWoken: boolean): void {
-    const { stalls } = this.#services;
+    const { stalls } = this.#tools;
     const { id } = this.#partition;
     const until = stalls.get(id)?.aloneUntil;
     if (until === undefined) return;

@@ -4,8 +4,8 @@
  */
 
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
-import type { StallKeeper, Stalls } from '../worker/consumer.ts';
 import { oneAtATime } from '../../../runtime/platform/promises.ts';
+import type { ConsumerTools } from '../worker/consumer.ts';
 import type { Stall } from '../worker-protocol.ts';
 
 /** One crash may have had another cause, such as an operator's signal. */
@@ -13,23 +13,21 @@ const CRASHES_MAX = 2;
 const SUSPECTS_MAX = 2_000;
 
 export class CrashFinder {
-  readonly #stalls: Stalls;
-  readonly #keeper: StallKeeper;
+  readonly #tools: ConsumerTools;
   readonly #inTurn = oneAtATime();
 
-  constructor(stalls: Stalls, keeper: StallKeeper) {
-    this.#stalls = stalls;
-    this.#keeper = keeper;
+  constructor(tools: ConsumerTools) {
+    this.#tools = tools;
   }
 
   get isSearching(): boolean {
-    return this.#stalls.all.length > 0;
+    return this.#tools.stalls.all.length > 0;
   }
 
   /** The stall that applies if the process ends in a batch that starts at `offset`, and may reach `until`. */
   stallOf({ id, topic, index }: LedPartition, offset: number, until: number): Stall {
-    const place = `${topic.name}/${index}`;
-    return { partition: id, place, attempts: 0, error: '', ...this.#stalls.get(id), offset, aloneUntil: until };
+    const [place, known] = [`${topic.name}/${index}`, this.#tools.stalls.get(id)];
+    return { partition: id, place, attempts: 0, error: '', ...known, offset, aloneUntil: until };
   }
 
   /** The reason of the last crash, if this message has caused too many. */
@@ -38,12 +36,13 @@ export class CrashFinder {
   }
 
   alone<T>(stall: Stall, suspect: string, handler: () => T | Promise<T>): Promise<T> {
+    const { keeper } = this.#tools;
     return this.#inTurn(async () => {
-      await this.#keeper.attempt({ ...stall, suspects: [...(stall.suspects ?? []), suspect].slice(-SUSPECTS_MAX) });
+      await keeper.attempt({ ...stall, suspects: [...(stall.suspects ?? []), suspect].slice(-SUSPECTS_MAX) });
       try {
         return await handler();
       } finally {
-        await this.#keeper.attempt(null);
+        await keeper.attempt(null);
       }
     });
   }

@@ -55,8 +55,7 @@ export class KeyedConsumption extends Consumption {
     this.versions = new Versions(tools);
     this.meter = { create: () => new MeteredValues(), check: () => memory.checkLoad() };
     this.#services = {
-      stalls: this.stalls,
-      finder: new CrashFinder(this.stalls, tools.keeper),
+      finder: new CrashFinder(tools),
       memory,
       watermark: new Watermark(tools, (topic) => topic.name !== tools.topics.repartition && this.reads(topic)),
       versions: this.versions,
@@ -118,7 +117,7 @@ export class KeyedConsumption extends Consumption {
           { ...partition, topic: repartition ?? partition.topic },
           offsetStore,
         )
-      : new SourceCursor(this.#tools, this.#services, partition, offsetStore, repartition?.partitions.length);
+      : new SourceCursor(this.#tools, this.#services.finder, partition, offsetStore, repartition?.partitions.length);
   }
 
   /** A cluster that is starting cannot create topics yet, and without them no partition would be opened to try again. */

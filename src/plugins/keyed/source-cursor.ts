@@ -18,7 +18,7 @@ import type { Output } from '../worker/publisher.ts';
 import { asOriginal } from '../worker/redrive.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import type { Stall } from '../worker-protocol.ts';
-import type { PartitionServices } from './actor-cursor.ts';
+import type { CrashFinder } from './crash-finder.ts';
 import { seal } from './envelope.ts';
 import { type Failure, Outputs } from './outputs.ts';
 import { readBytesAfter } from './read-size.ts';
@@ -42,7 +42,7 @@ export class SourceCursor implements Cursor {
   bytesMax: number | undefined;
   isEnded = false;
   readonly #tools: KeyedTools;
-  readonly #services: PartitionServices;
+  readonly #finder: CrashFinder;
   readonly #partition: LedPartition;
   readonly #offsetStore: OffsetStore;
   readonly #count: number | undefined;
@@ -50,24 +50,23 @@ export class SourceCursor implements Cursor {
   /** @param count the number of the actors' partitions. The cursor ends when the repartition topic has another. */
   constructor(
     tools: KeyedTools,
-    services: PartitionServices,
+    finder: CrashFinder,
     partition: LedPartition,
     offsetStore: OffsetStore,
     count?: number,
   ) {
     this.#count = count;
     this.#tools = tools;
-    this.#services = services;
+    this.#finder = finder;
     this.#partition = partition;
     this.#offsetStore = offsetStore;
     this.offset = offsetStore.offset;
   }
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
-    const { stalls } = this.#services;
     this.bytesMax = readBytesAfter(next - this.offset);
     if (next > this.offset) await this.#copy(messages, next);
-    stalls.end(this.#partition.id);
+    this.#tools.stalls.end(this.#partition.id);
     return 0;
   }
 
@@ -92,8 +91,8 @@ export class SourceCursor implements Cursor {
 
   /** `from.key` can end the process like a handler, and its message is found in the same way. */
   #sealAnnounced(messages: Iterator<ReceivedMessage>, target: Topic, next: Offset): Promise<Sealed> {
-    const { behavior, topics, failures } = this.#tools;
-    const { finder, stalls } = this.#services;
+    const { behavior, topics, failures, stalls } = this.#tools;
+    const finder = this.#finder;
     if (behavior.from?.key === undefined || this.#partition.topic.name === topics.inbox)
       return this.#sealSome(messages, target);
     const stall = finder.stallOf(this.#partition, this.offset, next);
@@ -106,7 +105,7 @@ export class SourceCursor implements Cursor {
 
   /** @param search set while the cause of a crash is being searched. */
   async #sealSome(messages: Iterator<ReceivedMessage>, target: Topic, search?: Stall): Promise<Sealed> {
-    const { finder } = this.#services;
+    const finder = this.#finder;
     const { plan, clock, behavior } = this.#tools;
     const sealed: Output[] = [];
     const failures: Failure[] = [];

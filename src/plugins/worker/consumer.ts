@@ -56,6 +56,7 @@ export interface PluginTools {
 export interface ConsumerTools extends PluginTools {
   readonly failures: HandlerFailures;
   readonly limit: BatchLimit;
+  readonly stalls: Stalls;
 }
 
 export const KEYED_ACTORS_HINT = 'for a timer that uses stored state, use keyed actors: defineActors and self.setAlarm';
@@ -119,6 +120,11 @@ export class Stalls {
     }
   }
 
+  /** Ends a stall that the partition has passed. */
+  endBefore(partition: PartitionId, offset: Offset): void {
+    if ((this.get(partition)?.offset ?? offset) < offset) this.end(partition);
+  }
+
   end(partition: PartitionId): void {
     if (this.#byPartition.delete(partition)) this.#keeper.keep(this.all);
   }
@@ -134,7 +140,6 @@ interface Call {
 
 export class ConsumerCursor implements Cursor {
   readonly #tools: ConsumerTools;
-  readonly #stalls: Stalls;
   readonly #partition: ReadPartition;
   readonly #isRedriven: boolean;
   readonly #offsetStore: OffsetStore;
@@ -148,16 +153,15 @@ export class ConsumerCursor implements Cursor {
   offset: Offset;
   progress: Progress | undefined;
 
-  constructor(tools: ConsumerTools, stalls: Stalls, partition: ReadPartition, offsetStore: OffsetStore) {
+  constructor(tools: ConsumerTools, partition: ReadPartition, offsetStore: OffsetStore) {
     this.#isRedriven = partition.source !== undefined || partition.topic.name === tools.plan.retryTopic;
     this.#tools = tools;
-    this.#stalls = stalls;
     this.#partition = partition;
     this.#offsetStore = offsetStore;
     this.offset = offsetStore.offset;
     this.#committedAt = tools.clock.monotonic();
-    this.#endPassedStall();
-    const stall = stalls.get(partition.id);
+    tools.stalls.endBefore(partition.id, this.offset);
+    const stall = tools.stalls.get(partition.id);
     if (stall !== undefined) this.#holdBack(stall);
   }
 
@@ -196,21 +200,16 @@ export class ConsumerCursor implements Cursor {
     this.#outputs = [];
     this.#uncommittedBytes = 0;
     this.#committedAt = now;
-    this.#endPassedStall();
-  }
-
-  #endPassedStall(): void {
-    const { id } = this.#partition;
-    if ((this.#stalls.get(id)?.offset ?? this.offset) < this.offset) this.#stalls.end(id);
+    this.#tools.stalls.endBefore(this.#partition.id, this.offset);
   }
 
   /** Returns false if the batch must be delivered again. */
   async #deliver(batch: Batch): Promise<boolean> {
-    const { plan, api, failures } = this.#tools;
+    const { plan, api, failures, stalls } = this.#tools;
     const { id, topic, index } = this.#partition;
     const [first] = batch;
     const shown: Batch = this.#isRedriven ? [asOriginal(plan, first)] : batch;
-    const known = this.#stalls.get(id);
+    const known = stalls.get(id);
     const { attempts = 0, error = '' } = known?.offset === first.offset ? known : {};
     if (batch.length === 1 && attempts >= plan.deliveriesMax) {
       await this.#deadLetter(new Map([[shown[0], error]]), 'delivery-limit', attempts);
@@ -235,7 +234,7 @@ export class ConsumerCursor implements Cursor {
     }
     api.count('consume_failures');
     failures.report('consume', failure.error, `at ${stall.place} offset ${stall.offset}`);
-    this.#stalls.set({ ...stall, error: errorText(failure.error), since: this.progress?.wait?.since });
+    stalls.set({ ...stall, error: errorText(failure.error), since: this.progress?.wait?.since });
     this.#holdBack(stall);
     return false;
   }

@@ -26,7 +26,6 @@ function refuseStore(): never {
 }
 
 export class Consumption implements TailedSource {
-  readonly stalls: Stalls;
   readonly selection: TailedSource['selection'];
   /** Only keyed actors have versions. */
   readonly versions: Versions | undefined;
@@ -39,9 +38,9 @@ export class Consumption implements TailedSource {
   constructor(tools: PluginTools) {
     const { patterns, isSingleton, group } = tools.plan;
     const failures = new HandlerFailures(tools.api.log.warn, () => undefined);
-    this.tools = { ...tools, failures, limit: new BatchLimit(tools.plan.batchMax, tools.deadlineMs) };
+    const limit = new BatchLimit(tools.plan.batchMax, tools.deadlineMs);
+    this.tools = { ...tools, failures, limit, stalls: new Stalls(tools.keeper) };
     this.#keyOrder = new KeyOrder(tools.broker, group);
-    this.stalls = new Stalls(tools.keeper);
     // A singleton runs beside its group's coordinator, and so fails over with it.
     this.selection = { patterns, ...(isSingleton && { ledWith: coordinatorOf(group) as PartitionId }) };
     if (tools.plan.hasStore) Object.defineProperty(tools.actor.context, 'store', { get: refuseStore });
@@ -73,7 +72,7 @@ export class Consumption implements TailedSource {
   async start(stalls: readonly Stall[]): Promise<void> {
     const { broker, limit, plan, api } = this.tools;
     await this.check();
-    this.stalls.restore(stalls);
+    this.tools.stalls.restore(stalls);
     limit.restore(stalls);
     if (limit.messages < plan.batchMax)
       api.log.warn(
@@ -102,7 +101,7 @@ export class Consumption implements TailedSource {
     this.#keyOrder.forget();
     for (const id of this.#tasks.keys())
       if (id === null ? partitions.size === 0 : !partitions.has(id)) this.#tasks.delete(id);
-    this.stalls.assign(partitions);
+    this.tools.stalls.assign(partitions);
   }
 
   missed({ topic, index }: LedPartition, from: Offset, to: Offset): void {
@@ -126,9 +125,8 @@ export class Consumption implements TailedSource {
       if (reported === null || to > reported) this.missed(partition, from, to);
       reported = null;
     };
-    if (sink !== undefined)
-      return new SinkCursor(this.tools, sink, this.stalls, partition, offsetStore, this.#keyOrder, missed);
-    return new ConsumerCursor(this.tools, this.stalls, partition, offsetStore);
+    if (sink !== undefined) return new SinkCursor(this.tools, sink, partition, offsetStore, this.#keyOrder, missed);
+    return new ConsumerCursor(this.tools, partition, offsetStore);
   }
 
   /** Whether a partition, which any node may lead, has messages after the plugin's position. */

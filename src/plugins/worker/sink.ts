@@ -16,7 +16,7 @@ import { retryDelayMs } from '../../model/queues/queue-settings.ts';
 import type { SinkContext, SinkWriter } from '../index.ts';
 import { shrunk } from './batch-limit.ts';
 import { ClaimLog, type Targets, type Version } from './claims/log.ts';
-import { type ConsumerTools, RECOMMIT_MS, type Stalls } from './consumer.ts';
+import { type ConsumerTools, RECOMMIT_MS } from './consumer.ts';
 import { deadLettersOf } from './dead-letters.ts';
 import { type AnyPlugin, expect } from './definition.ts';
 import { HELD_MS, Holds } from './holds.ts';
@@ -81,7 +81,6 @@ export class SinkCursor implements Cursor {
   readonly bytesMax = MIB;
   readonly #tools: ConsumerTools;
   readonly #sink: Sink;
-  readonly #stalls: Stalls;
   readonly #partition: LedPartition;
   readonly #offsetStore: OffsetStore;
   readonly #holds: Holds;
@@ -104,7 +103,6 @@ export class SinkCursor implements Cursor {
   constructor(
     tools: ConsumerTools,
     sink: Sink,
-    stalls: Stalls,
     partition: LedPartition,
     offsetStore: OffsetStore,
     keyOrder: KeyOrder,
@@ -114,7 +112,6 @@ export class SinkCursor implements Cursor {
     this.#keyOrder = keyOrder;
     this.#tools = tools;
     this.#sink = sink;
-    this.#stalls = stalls;
     this.#partition = partition;
     this.#offsetStore = offsetStore;
     this.#holds = new Holds(tools.broker, tools.plan.group, partition.index);
@@ -166,7 +163,7 @@ export class SinkCursor implements Cursor {
   }
 
   async #open(): Promise<void> {
-    const { broker, actor } = this.#tools;
+    const { broker, actor, stalls } = this.#tools;
     const { id, topic, index } = this.#partition;
     const { offset, resetAt, store: committed } = this.#offsetStore;
     if (topic.name === this.#tools.plan.retryTopic) await this.#holds.takeOver();
@@ -194,10 +191,10 @@ export class SinkCursor implements Cursor {
     this.offset = (start === offset ? offset : Math.max(begin, start)) as Offset;
     if (start < offset) this.#keyOrder.forget();
     if (start < this.offset) this.#missed(start as Offset, this.offset);
-    const stall = this.#stalls.get(id);
-    if (this.#failedToOpen || this.offset >= end) this.#stalls.end(id);
+    const stall = stalls.get(id);
+    if (this.#failedToOpen || this.offset >= end) stalls.end(id);
     // A writer that has gone back may never pass the offset at which its predecessor failed.
-    else if (stall !== undefined && this.offset < stall.offset) this.#stalls.set({ ...stall, offset: this.offset });
+    else if (stall !== undefined && this.offset < stall.offset) stalls.set({ ...stall, offset: this.offset });
   }
 
   async #firstMessage(from: Offset, until: number): Promise<ReceivedMessage | undefined> {
@@ -273,7 +270,7 @@ export class SinkCursor implements Cursor {
 
   /** The built-in connectors renew their deadlines instead of taking smaller batches. */
   async #call(messages: number, handler: (context: Parameters<Sink['open']>[1]) => unknown): Promise<unknown> {
-    const { actor, limit, worker } = this.#tools;
+    const { actor, limit, worker, stalls } = this.#tools;
     if (worker.isBuiltIn || messages === 0) return actor.beside(handler);
     const { id, topic, index } = this.#partition;
     const place = { partition: id, place: `${topic.name}/${index}`, offset: this.#offsetStore.offset };
@@ -286,7 +283,7 @@ export class SinkCursor implements Cursor {
     await setImmediate();
     // One message cannot be split, so the whole plugin backs off if it ends the process.
     if (messages === 1) return timed();
-    return this.#stalls.during({ ...place, aloneUntil: 0, attempts: 0, error: '', batchMax: shrunk(messages) }, timed);
+    return stalls.during({ ...place, aloneUntil: 0, attempts: 0, error: '', batchMax: shrunk(messages) }, timed);
   }
 
   #contextOf(
@@ -408,7 +405,7 @@ export class SinkCursor implements Cursor {
 
   /** @param takesChanges false if the writer has not asked for this commit, which then only does what cannot wait. */
   async #commit(session: Session, offset: Offset, takesChanges: boolean): Promise<ReceivedMessage[]> {
-    const { broker, plan, publisher, clock, api } = this.#tools;
+    const { broker, plan, publisher, clock, api, stalls } = this.#tools;
     const { rejected, store, planned } = session;
     session.planned = undefined;
     const offsetStore = this.#offsetStore;
@@ -421,7 +418,7 @@ export class SinkCursor implements Cursor {
       .sort(([one], [other]) => one.offset - other.offset);
     const isUnchanged = offset === offsetStore.offset && outputs.length + changes.size + dead.length === 0;
     if (isUnchanged && !this.#isLocked && clock.monotonic() - this.#committedAt <= RECOMMIT_MS) {
-      if (takesChanges) this.#endStallBefore(offset);
+      if (takesChanges) stalls.endBefore(this.#partition.id, offset);
       return [];
     }
     const hasMoved = offset > offsetStore.offset;
@@ -442,13 +439,8 @@ export class SinkCursor implements Cursor {
     api.count('dead_letters', letters.length);
     if (hasMoved) this.progress?.advanced();
     this.progress?.awaits(this.#step);
-    this.#endStallBefore(offset);
+    stalls.endBefore(this.#partition.id, offset);
     return dead.map(([message]) => message);
-  }
-
-  #endStallBefore(offset: Offset): void {
-    const { id } = this.#partition;
-    if ((this.#stalls.get(id)?.offset ?? offset) < offset) this.#stalls.end(id);
   }
 
   /** A source is rejected if a topic refuses one of its messages, and then none of them is stored. */
@@ -466,17 +458,17 @@ export class SinkCursor implements Cursor {
   }
 
   async #backOff(error: unknown, isOpening: boolean): Promise<void> {
-    const { plan, clock, api, worker, failures } = this.#tools;
+    const { plan, clock, api, worker, failures, stalls } = this.#tools;
     const { id, topic, index } = this.#partition;
     await this.close();
     this.offset = this.#offsetStore.offset;
     this.#failedToOpen = isOpening;
-    const attempts = (this.#stalls.get(id)?.attempts ?? 0) + 1;
+    const attempts = (stalls.get(id)?.attempts ?? 0) + 1;
     const stall = { partition: id, place: `${topic.name}/${index}`, offset: this.offset, aloneUntil: 0, attempts };
     const askedMs = Math.min(Number((error as { retryAfterMs?: number })?.retryAfterMs) || 0, RETRY_AFTER_MS_MAX);
     const waitMs = Math.max(retryDelayMs(plan.backoff, attempts, 0), askedMs);
     this.#retryAt = clock.monotonic() + waitMs;
-    this.#stalls.set({ ...stall, error: errorText(error), since: this.progress?.wait?.since });
+    stalls.set({ ...stall, error: errorText(error), since: this.progress?.wait?.since });
     api.count('consume_failures');
     const retry = `(retrying ${stall.place} offset ${stall.offset} in ${waitMs} ms)`;
     if (worker.isBuiltIn) api.log.warn(`${errorText(error)} ${retry}`);
