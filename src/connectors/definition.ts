@@ -15,7 +15,15 @@ import { parseBackoff } from '../model/queues/backoff.ts';
 import { mergeQueueSettings } from '../model/queues/queue-settings.ts';
 import { oneOf, type Parser, text, time } from '../settings/parsers.ts';
 import type { Settings } from '../settings/settings.ts';
-import { type OptionTable, optional, required, type SinkKind, type SourceKind, topicName } from './kind.ts';
+import {
+  type OptionsOf,
+  type OptionTable,
+  optional,
+  required,
+  type SinkKind,
+  type SourceKind,
+  topicName,
+} from './kind.ts';
 import { SINKS, SOURCES } from './kinds.ts';
 import { Expression } from './map/expression.ts';
 import type { RuleText } from './rule.ts';
@@ -289,32 +297,17 @@ export async function readDefinition(
   const reader = new Reader(environment, settings);
   const { values, shown } = reader.members(COMMON, given, [name]);
   const sides = isRecord(given) ? await readSides(reader, name, values, settings) : undefined;
-  const {
-    where,
-    map,
-    tombstoneKey,
-    unmatched = 'delete',
-    backoff,
-    mapDeadlineMs,
-    deadLetterTopic,
-  } = values as Partial<Definition>;
-  for (const { path, message } of await checkRule({ where, map, tombstoneKey }))
-    reader.refuse([name, ...path], message);
-  if (sides && tombstoneKey !== undefined && !sides.sink?.kind.takesTombstoneKey?.(sides.sink.options))
+  const { from: _from, to: _to, ...common } = values as OptionsOf<typeof COMMON>;
+  for (const { path, message } of await checkRule(common)) reader.refuse([name, ...path], message);
+  if (sides && common.tombstoneKey !== undefined && !sides.sink?.kind.takesTombstoneKey?.(sides.sink.options))
     reader.refuse([name, 'tombstoneKey'], 'needs postgres with tombstones: delete, or topic with key');
   if (sides && shown.unmatched === 'delete' && (!sides.sink || sides.sink.kind.deletes?.(sides.sink.options) === false))
     reader.refuse([name, 'unmatched'], 'delete needs an outgoing connector whose target deletes keys');
   const { problems, secrets } = reader;
   if (sides === undefined || problems.length > 0)
     return problems.map((problem) => ({ ...problem, message: secrets.scrub(problem.message) }));
-  return {
-    ...{ name, where, map, backoff: backoff as string, mapDeadlineMs: mapDeadlineMs as number, secrets, ...sides },
-    process: values.process as Definition['process'],
-    tombstoneKey,
-    unmatched,
-    deadLetterTopic: deadLetterTopic ?? namesOfConnector(name).deadLetterTopic,
-    shown: { ...shown, ...sides.shown },
-  };
+  const { deadLetterTopic = namesOfConnector(name).deadLetterTopic } = common;
+  return { ...common, ...sides, name, secrets, deadLetterTopic, shown: { ...shown, ...sides.shown } };
 }
 
 /** A wildcard does not read the topics that belong to plugins. */

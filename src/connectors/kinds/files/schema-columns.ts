@@ -18,23 +18,11 @@ const COLUMNS_MAX = 2_000;
 const DEPTH_MAX = 16;
 const DAY_MS = 86_400_000;
 
+const { string, boolean, float, double, bytes, int32, int64, uint64 } = COLUMNS;
 const SCALARS: Readonly<Record<ScalarType['kind'], Column>> = {
-  ...{ null: COLUMNS.string, boolean: COLUMNS.boolean, float: COLUMNS.float, double: COLUMNS.double },
-  ...{ string: COLUMNS.string, bytes: COLUMNS.bytes, fixed: COLUMNS.bytes },
-  ...{
-    int: COLUMNS.int32,
-    sint32: COLUMNS.int32,
-    sfixed32: COLUMNS.int32,
-    uint32: COLUMNS.int64,
-    fixed32: COLUMNS.int64,
-  },
-  ...{
-    long: COLUMNS.int64,
-    sint64: COLUMNS.int64,
-    sfixed64: COLUMNS.int64,
-    uint64: COLUMNS.uint64,
-    fixed64: COLUMNS.uint64,
-  },
+  ...{ null: string, boolean, float, double, string, bytes, fixed: bytes },
+  ...{ int: int32, sint32: int32, sfixed32: int32, uint32: int64, fixed32: int64 },
+  ...{ long: int64, sint64: int64, sfixed64: int64, uint64, fixed64: uint64 },
 };
 
 /** By Avro's type and logical type. */

@@ -84,7 +84,8 @@ export const httpSink = defineSink({
         const place = `${partition.topicId}/${partition.partition}`;
         const responses = byPartition.get(place) ?? new Map();
         byPartition.set(place, responses);
-        return HttpWriter.open(endpoint, { format, envelope, batchMax, batchBytesMax }, name, partition, responses);
+        const body = { format, envelope, batchMax, batchBytesMax };
+        return new HttpWriter(endpoint, body, name, partition, responses).resume(partition);
       },
       keysOf: (records) => (keyed ? records.map(({ message }) => message.key?.toString('latin1')) : []),
       isKeyed: keyed,

@@ -44,12 +44,7 @@ interface Item {
   readonly bytes: Buffer;
 }
 
-const [OPEN, COMMA, CLOSE, LINE_FEED] = [...'[,]\n'].map((text) => Buffer.from(text)) as [
-  Buffer,
-  Buffer,
-  Buffer,
-  Buffer,
-];
+const [OPEN, COMMA, CLOSE, LINE_FEED] = [Buffer.from('['), Buffer.from(','), Buffer.from(']'), Buffer.from('\n')];
 
 /** The record with its place, key and headers, as one line of JSON. @throws Refusal */
 export function envelopeOf(record: ConnectorRecord): string {
@@ -80,21 +75,6 @@ export class HttpWriter implements PartitionWriter {
   #from: number;
   #until: number | undefined;
 
-  static async open(
-    endpoint: Endpoint,
-    options: BodyOptions,
-    name: string,
-    opened: SinkPartition,
-    responses: Responses,
-  ): Promise<HttpWriter> {
-    const run = opened.state as Run | undefined;
-    const writer = new HttpWriter(endpoint, options, name, opened, responses);
-    // A log that has been restored from a backup may end before the run.
-    if (run?.from === opened.offset && (run.until <= opened.end || run.until <= (await opened.confirmEnd())))
-      writer.#until = run.until;
-    return writer;
-  }
-
   constructor(endpoint: Endpoint, options: BodyOptions, name: string, opened: SinkPartition, responses: Responses) {
     this.#responses = responses;
     this.#endpoint = endpoint;
@@ -103,6 +83,14 @@ export class HttpWriter implements PartitionWriter {
     const replay = opened.resetAt === undefined ? '' : `_r${opened.resetAt.toString(36)}`;
     this.#prefix = `${name}_${opened.topicId}_${opened.partition}${replay}`;
     this.#from = opened.offset;
+  }
+
+  /** Continues the run that an earlier writer has saved. */
+  async resume({ state, offset, end, confirmEnd }: SinkPartition): Promise<this> {
+    const run = state as Run | undefined;
+    // A log that has been restored from a backup may end before the run.
+    if (run?.from === offset && (run.until <= end || run.until <= (await confirmEnd()))) this.#until = run.until;
+    return this;
   }
 
   async write(records: readonly ConnectorRecord[], context: WriteContext): Promise<void> {
