@@ -1,15 +1,24 @@
 /** Lists the system's processes, to find those that the run's program and nodes have started. Windows has no such list. */
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
-import { attempt } from './program/socket-owner.ts';
 
 export interface ListedProcess {
   readonly pid: number;
   readonly parent: number;
+  readonly group: number;
   readonly command: string;
 }
 
-type Filter = (process: { readonly parent: number; readonly group: number }) => boolean;
+type Filter = (process: Omit<ListedProcess, 'command'>) => boolean;
+
+/** A process can end at any moment, and other systems have no /proc. */
+export function attempt<Value>(read: () => Value): Value | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
 
 function listInProc(isWanted: Filter): ListedProcess[] {
   return readdirSync('/proc')
@@ -18,18 +27,21 @@ function listInProc(isWanted: Filter): ListedProcess[] {
       const read = (name: string): string => attempt(() => readFileSync(`/proc/${pid}/${name}`, 'latin1')) ?? '';
       const status = read('stat');
       const [, state, parent, group] = status.slice(status.lastIndexOf(')')).split(' ');
-      if (!isWanted({ parent: Number(parent), group: Number(group) }) || state === 'Z') return [];
-      return { pid: Number(pid), parent: Number(parent), command: read('cmdline').replaceAll('\0', ' ') };
+      const ids = { pid: Number(pid), parent: Number(parent), group: Number(group) };
+      return isWanted(ids) && state !== 'Z' ? { ...ids, command: read('cmdline').replaceAll('\0', ' ') } : [];
     });
 }
 
 function listInPs(isWanted: Filter): ListedProcess[] {
   const table = execFileSync('ps', ['-A', '-ww', '-o', 'pid=,ppid=,pgid=,args='], { encoding: 'utf8' });
-  return [...table.matchAll(/^ *(\d+) +(\d+) +(\d+) +(.*)$/gm)].flatMap(([, pid, parent, group, command = '']) =>
-    isWanted({ parent: Number(parent), group: Number(group) })
-      ? { pid: Number(pid), parent: Number(parent), command }
-      : [],
-  );
+  return [...table.matchAll(/^ *(\d+) +(\d+) +(\d+) +(.*)$/gm)]
+    .map(([, pid, parent, group, command = '']) => ({
+      pid: Number(pid),
+      parent: Number(parent),
+      group: Number(group),
+      command,
+    }))
+    .filter(isWanted);
 }
 
 export const listProcesses = (isWanted: Filter): ListedProcess[] =>

@@ -1,7 +1,6 @@
 /** The fault of the plugins' processes. */
 import { type Run, STALL_MS_MAX } from '../parts.ts';
-import { listProcesses } from '../process-list.ts';
-import { attempt } from '../program/socket-owner.ts';
+import { attempt, listProcesses } from '../process-list.ts';
 
 const PLUGIN_PROCESS = /\/plugins\/worker\/main\.[jt]s /;
 

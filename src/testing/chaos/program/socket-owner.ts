@@ -1,14 +1,7 @@
 /** Finds out from Linux's /proc which copy of the program has opened a loopback connection. */
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 
-/** A process can end at any moment, and other systems have no /proc. */
-export function attempt<Value>(read: () => Value): Value | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
-}
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { attempt, listProcesses } from '../process-list.ts';
 
 function inodeOf(fromPort: number, toPort: number): string | undefined {
   const [from, to] = [fromPort, toPort].map((port) => port.toString(16).toUpperCase().padStart(4, '0'));
@@ -21,16 +14,10 @@ function inodeOf(fromPort: number, toPort: number): string | undefined {
 export function groupOfConnection(fromPort: number, toPort: number, groups: readonly number[]): number | undefined {
   const inode = inodeOf(fromPort, toPort);
   if (inode === undefined) return undefined;
-  const hasSocket = (pid: number | string): boolean =>
+  const hasSocket = (pid: number): boolean =>
     (attempt(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some(
       (fd) => attempt(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) === `socket:[${inode}]`,
     );
-  const leader = groups.find(hasSocket);
-  if (leader !== undefined) return leader;
-  for (const pid of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
-    const status = attempt(() => readFileSync(`/proc/${pid}/stat`, 'latin1')) ?? '';
-    const group = Number(status.slice(status.lastIndexOf(')')).split(' ')[3]);
-    if (groups.includes(group) && hasSocket(pid)) return group;
-  }
-  return undefined;
+  const members = () => listProcesses(({ group }) => groups.includes(group));
+  return groups.find(hasSocket) ?? members().find(({ pid }) => hasSocket(pid))?.group;
 }

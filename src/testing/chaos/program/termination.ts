@@ -3,8 +3,7 @@
  * through a wrapper that forwards it, and a signal to the first process would not pass a shell. So the topmost process
  * gets the signal, and so does each process that a wrapper leaves behind when it ends.
  */
-import { type ListedProcess, listProcesses } from '../process-list.ts';
-import { attempt } from './socket-owner.ts';
+import { attempt, type ListedProcess, listProcesses } from '../process-list.ts';
 
 /** These are passed over, because some versions forward the signal and then end at once. */
 const PACKAGE_MANAGER = /^(\S*node\s+)?(\S*\/)?(npm|npx|pnpm|yarn)(-cli|-[\d.]+)?(\.[cm]?js)?(\s|$)/;
