@@ -47,29 +47,23 @@ async function readFully(file: FileHandle, position: number, into: Buffer): Prom
 /** A folder may forbid deletion, as a backup's target may. */
 const tryUnlink = (path: string): Promise<unknown> => Promise.allSettled([unlink(path)]);
 
-class FolderWriter {
-  readonly #readers: Readers;
-  #writesInPlace = false;
+function folderWriter(readers: Readers) {
+  let writesInPlace = false;
 
-  constructor(readers: Readers) {
-    this.#readers = readers;
-  }
-
-  async write(temporary: string, path: string, bytes: Uint8Array): Promise<void> {
-    const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: MODES[this.#readers].folder })) ?? path;
-    if (this.#writesInPlace || !(await this.#writeAndRename(temporary, path, bytes)))
-      await this.#writeInPlace(path, bytes);
+  async function write(temporary: string, path: string, bytes: Uint8Array): Promise<void> {
+    const firstCreated = (await mkdir(dirname(path), { recursive: true, mode: MODES[readers].folder })) ?? path;
+    if (writesInPlace || !(await writeAndRename(temporary, path, bytes))) await writeInPlace(path, bytes);
     for (let entry = path; entry.length >= firstCreated.length; entry = dirname(entry)) await syncFolderOf(entry);
   }
 
-  #writeFile(path: string, bytes: Uint8Array): Promise<void> {
-    const write = (file: FileHandle) => file.writeFile(bytes).then(() => syncFile(file));
-    return withFile(path, 'w', write, MODES[this.#readers].file);
+  function writeSynced(path: string, bytes: Uint8Array): Promise<void> {
+    const fill = (file: FileHandle) => file.writeFile(bytes).then(() => syncFile(file));
+    return withFile(path, 'w', fill, MODES[readers].file);
   }
 
   /** Returns false if the object must be written in place. */
-  async #writeAndRename(temporary: string, path: string, bytes: Uint8Array): Promise<boolean> {
-    await this.#writeFile(temporary, bytes);
+  async function writeAndRename(temporary: string, path: string, bytes: Uint8Array): Promise<boolean> {
+    await writeSynced(temporary, bytes);
     const failure = await rename(temporary, path).catch((error: NodeJS.ErrnoException) => error);
     if (!failure) return true;
     // Without its code, the error counts as temporary.
@@ -78,24 +72,26 @@ class FolderWriter {
     await tryUnlink(temporary);
     if (!linkFailure) return true;
     // Other programs know nothing of markers.
-    if (this.#readers === 'programs' || !CANNOT_RENAME.includes(failure.code ?? '')) throw failure;
-    this.#writesInPlace = linkFailure.code !== 'EEXIST';
+    if (readers === 'programs' || !CANNOT_RENAME.includes(failure.code ?? '')) throw failure;
+    writesInPlace = linkFailure.code !== 'EEXIST';
     return false;
   }
 
   /** See in-place.ts. A complete file is left alone, because rewriting it would truncate it first. */
-  async #writeInPlace(path: string, bytes: Uint8Array): Promise<void> {
+  async function writeInPlace(path: string, bytes: Uint8Array): Promise<void> {
     const holds = async (file: string, content: Uint8Array) =>
       (await readFile(file).catch(nullIfAbsent))?.equals(content);
     const [marker, size] = [markerOf(path), Buffer.from(String(bytes.length))];
     if (await holds(path, bytes)) await withFile(path, process.platform === 'win32' ? 'r+' : 'r', syncFile);
     else {
-      if (!(await holds(marker, size))) await this.#writeFile(marker, size);
+      if (!(await holds(marker, size))) await writeSynced(marker, size);
       await syncFolderOf(marker);
-      await this.#writeFile(path, bytes);
+      await writeSynced(path, bytes);
       if ((await stat(path).catch(nullIfAbsent)) === null) throw new Error(`${path} was deleted during the upload`);
     }
   }
+
+  return write;
 }
 
 async function syncFolderOf(path: string): Promise<void> {
@@ -120,12 +116,12 @@ async function remove(path: string): Promise<void> {
 
 export function folderStore(url: URL, attempt: Attempt, readers: Readers = 'group'): ObjectStore {
   const root = fileURLToPath(url);
-  const writer = new FolderWriter(readers);
+  const write = folderWriter(readers);
   const at = <T>(key: string, run: (path: string) => Promise<T>): Promise<T> =>
     attempt(() => run(join(root, key)).catch(translate));
   const list: ObjectStore['list'] = async (folder) => (await at(folder, listWhole).catch(nullIfMissing)) ?? [];
   const files: FileSystem = {
-    writeOnce: (temporary, key, bytes) => writer.write(join(root, temporary), join(root, key), bytes).catch(translate),
+    writeOnce: (temporary, key, bytes) => write(join(root, temporary), join(root, key), bytes).catch(translate),
     get: (key, range, into) =>
       at(key, (path) =>
         withFile(path, 'r', async (file) => {

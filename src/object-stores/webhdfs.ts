@@ -5,7 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import { decodeText } from '../base/text-file.ts';
 import { HttpClient } from '../client/http/http-client.ts';
 import type { HdfsUrl, RemoteSettings } from '../settings/remote.ts';
-import { NameNodes } from './name-nodes.ts';
+import { followNameNodes } from './name-nodes.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
 import { type FileSystem, storeOn } from './temporaries.ts';
 
@@ -72,17 +72,17 @@ class WebHdfsClient {
   readonly #url: HdfsUrl;
   readonly #settings: RemoteSettings;
   readonly #http = new HttpClient();
-  readonly #nameNodes: NameNodes;
+  readonly #onActive: ReturnType<typeof followNameNodes>;
 
   constructor(url: HdfsUrl, settings: RemoteSettings, closed: AbortSignal) {
     this.#url = url;
     this.#settings = settings;
-    this.#nameNodes = new NameNodes(url.hosts, (host, signal) => this.#probe(host, signal));
+    this.#onActive = followNameNodes(url.hosts, (host, signal) => this.#probe(host, signal));
     closed.addEventListener('abort', () => this.#http.close(closed.reason));
   }
 
   send(method: string, key: string, query: object, transfer: Transfer = {}): Promise<Buffer> {
-    return this.#nameNodes.run((host) => this.#sendTo(host, method, key, query, transfer));
+    return this.#onActive((host) => this.#sendTo(host, method, key, query, transfer));
   }
 
   async delete(key: string): Promise<void> {

@@ -17,104 +17,86 @@ const KEYS_MAX = 500_000;
 
 export type ReadPartition = (head: RemoteHead, offset: number, bytesMax: number) => Promise<RemoteRecords>;
 
-export class ObjectBuilder {
-  readonly #head: RemoteHead;
-  readonly #name: string;
-  readonly #read: ReadPartition;
-  readonly #parts: Uint8Array[] = [];
-  #keys: Set<number> | null;
-  #bytes = 0;
-  #agesFrom = 0;
-  #minTimestamp = Number.MAX_SAFE_INTEGER;
+/** Stops before `limit` if the object is full. */
+export async function buildObject(head: RemoteHead, name: string, read: ReadPartition, base: number, limit: number) {
+  const content: Uint8Array[] = [];
+  let keys = head.kind === 'archive' ? new Set<number>() : null;
+  let objectBytes = 0;
+  let agesFrom = 0;
+  let minTimestamp = Number.MAX_SAFE_INTEGER;
 
-  constructor(head: RemoteHead, name: string, read: ReadPartition) {
-    this.#head = head;
-    this.#name = name;
-    this.#read = read;
-    this.#keys = head.kind === 'archive' ? new Set() : null;
-  }
-
-  /** Stops before `limit` if the object is full. */
-  async build(base: number, limit: number): Promise<{ object: DataObject; content: Buffer }> {
-    const blocks: Block[] = [];
-    let end = base;
-    while (end < limit && this.#bytes < OBJECT_BYTES) {
-      const block = await this.#addBlock(end, limit);
-      blocks.push(block);
-      end = block.end;
-    }
-    const search =
-      this.#keys === null
-        ? { minTimestamp: -1 }
-        : {
-            minTimestamp: this.#minTimestamp,
-            hasAllTerms: true,
-            keys: this.#addFrame([uint32s([this.#keys.size, ...this.#keys])]),
-          };
-    return {
-      object: {
-        name: this.#name,
-        base,
-        end,
-        bytes: this.#bytes,
-        maxTimestamp: newestOf(blocks),
-        agesFrom: this.#agesFrom,
-        blocks,
-        ...search,
-      },
-      content: Buffer.concat(this.#parts),
-    };
-  }
-
-  async #addBlock(base: number, limit: number): Promise<Block> {
+  async function addBlock(base: number): Promise<Block> {
     const reads: RemoteRecords[] = [];
     const now = brokerNow();
     let end = base;
     let maxTimestamp = -1;
     for (let size = 0; end < limit && size < BLOCK_BYTES / 2; ) {
-      const { bytes, aborted } = await this.#read(this.#head, end, BLOCK_BYTES - size);
+      const { bytes, aborted } = await read(head, end, BLOCK_BYTES - size);
       let length = 0;
       for (const batch of batchesIn(bytes)) {
         if (end >= limit) break;
         const time = readMaxTimestamp(batch);
         maxTimestamp = Math.max(maxTimestamp, time);
-        if (!isFarFuture(time, now)) this.#agesFrom = Math.max(this.#agesFrom, time);
+        if (!isFarFuture(time, now)) agesFrom = Math.max(agesFrom, time);
         length += batch.length;
         end = readNextOffset(batch);
       }
       if (length === 0) throw new Error(`the partition returned no records at offset ${end}`);
       const records: RemoteRecords = { bytes: bytes.subarray(0, length), aborted, next: id(end) };
-      this.#indexKeys(records);
+      indexKeys(records);
       reads.push(records);
       size += length;
     }
-    return { base, end, maxTimestamp, range: this.#addFrame(encodeBlock(reads)) };
+    return { base, end, maxTimestamp, range: addFrame(encodeBlock(reads)) };
   }
 
-  #indexKeys(records: RemoteRecords): void {
-    if (this.#keys === null) return;
+  function indexKeys(records: RemoteRecords): void {
+    if (keys === null) return;
     try {
-      for (const message of messagesIn(this.#head, records, 0)) {
-        this.#minTimestamp = Math.min(this.#minTimestamp, message.timestamp);
+      for (const message of messagesIn(head, records, 0)) {
+        minTimestamp = Math.min(minTimestamp, message.timestamp);
         for (const term of termsOf(message)) {
-          if (this.#keys.add(hashKey(term)).size <= KEYS_MAX) continue;
-          this.#keys = null;
+          if (keys.add(hashKey(term)).size <= KEYS_MAX) continue;
+          keys = null;
           return;
         }
       }
     } catch (error) {
       // A batch that cannot be decoded is archived all the same.
       if (!(error instanceof CallboardError)) throw error;
-      this.#keys = null;
+      keys = null;
     }
   }
 
-  #addFrame(parts: readonly Uint8Array[]): ByteRange {
-    const position = this.#bytes;
-    for (const part of frame(`${this.#head.folder}/${this.#name}`, position, parts)) {
-      this.#parts.push(part);
-      this.#bytes += part.length;
+  function addFrame(parts: readonly Uint8Array[]): ByteRange {
+    const position = objectBytes;
+    for (const part of frame(`${head.folder}/${name}`, position, parts)) {
+      content.push(part);
+      objectBytes += part.length;
     }
-    return [position, this.#bytes - position];
+    return [position, objectBytes - position];
   }
+
+  const blocks: Block[] = [];
+  let end = base;
+  while (end < limit && objectBytes < OBJECT_BYTES) {
+    const block = await addBlock(end);
+    blocks.push(block);
+    end = block.end;
+  }
+  const search =
+    keys === null
+      ? { minTimestamp: -1 }
+      : { minTimestamp, hasAllTerms: true, keys: addFrame([uint32s([keys.size, ...keys])]) };
+  const object: DataObject = {
+    name,
+    base,
+    end,
+    bytes: objectBytes,
+    maxTimestamp: newestOf(blocks),
+    agesFrom,
+    blocks,
+    ...search,
+  };
+  return { object, content: Buffer.concat(content) };
 }

@@ -8,7 +8,7 @@ import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { OBJECT_BYTES, type RemoteHead, type Retention, type SyncCall } from '../../model/topics/remote.ts';
 import { type ObjectStore, putVerified } from '../../object-stores/store.ts';
 import { type DataObject, frame, type Index, newestOf, type Summary, totalBytes } from './format.ts';
-import { ObjectBuilder, type ReadPartition } from './object-builder.ts';
+import { buildObject, type ReadPartition } from './object-builder.ts';
 import type { RemoteReader } from './reader.ts';
 
 const PAGE_OBJECTS = 128;
@@ -146,8 +146,8 @@ export class RemoteWriter {
       objects.findLastIndex(({ base, bytes }) => base < localBegin || bytes > OBJECT_BYTES / MERGE_OBJECTS / 2) + 1,
     );
     const merged = small.length >= MERGE_OBJECTS ? objects.splice(-MERGE_OBJECTS) : [];
-    const builder = new ObjectBuilder(head, newName(head, 'data'), this.#host.read);
-    const { object, content } = await builder.build(merged[0]?.base ?? from, call.uploadTo);
+    const base = merged[0]?.base ?? from;
+    const { object, content } = await buildObject(head, newName(head, 'data'), this.#host.read, base, call.uploadTo);
     if (object.end <= head.end) throw new Error(`the new object ends at ${object.end}, not after ${head.end}`);
     await this.#put(head, object.name, content);
     const appendedAt = call.appended.find(([end]) => end >= object.end)?.[1] ?? brokerTime().now();

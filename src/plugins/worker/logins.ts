@@ -24,64 +24,55 @@ function checkIdentity(identity: Identity): Identity {
   return structuredClone({ user, ...(expiresAt !== undefined && { expiresAt }), ...(rules && { rules }) });
 }
 
-export class PluginLogins {
-  readonly #definition: AnyPlugin;
-  readonly #actor: PluginActor;
-  readonly #failures: HandlerFailures;
-  readonly #deadlineMs: number;
-  readonly #waiting = new Fifo<() => void>();
-  #unfinished = 0;
-  #turn: Promise<unknown> = Promise.resolve();
+export function loginDecider(definition: AnyPlugin, actor: PluginActor, failures: HandlerFailures, deadlineMs: number) {
+  const waiting = new Fifo<() => void>();
+  let unfinished = 0;
+  let lastTurn: Promise<unknown> = Promise.resolve();
   /** How long the last call of the handler took. */
-  #lastMs = 0;
+  let lastMs = 0;
 
-  constructor(definition: AnyPlugin, actor: PluginActor, failures: HandlerFailures, deadlineMs: number) {
-    this.#definition = definition;
-    this.#actor = actor;
-    this.#failures = failures;
-    this.#deadlineMs = deadlineMs;
-  }
-
-  async decide(call: LoginCall): Promise<Decision> {
-    const { concurrentLogins } = this.#definition;
-    if (concurrentLogins !== undefined) return this.#decideBeside(call, concurrentLogins);
+  async function decideInMailbox(call: LoginCall): Promise<Decision> {
     let decision: Decision = UNDECIDED;
-    await this.#actor.run(async () => {
-      decision = await this.#ask(call);
+    await actor.run(async () => {
+      decision = await ask(call);
     });
     return decision;
   }
 
   /** These calls may overlap, so a late one is given up without a restart. */
-  async #decideBeside(call: LoginCall, limit: number): Promise<Decision> {
-    if (++this.#unfinished > limit) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+  async function decideBeside(call: LoginCall, limit: number): Promise<Decision> {
+    if (++unfinished > limit) await new Promise<void>((resolve) => waiting.push(resolve));
     // Lets the process answer pings between handlers that compute, such as a password hash.
-    this.#turn = this.#turn.then(() => turn());
-    await this.#turn;
+    lastTurn = lastTurn.then(() => turn());
+    await lastTurn;
     const decision = await new Promise<Decision>((resolve) => {
       const timer = setTimeout(() => {
-        this.#failures.report(handlerOf(call.login), `it did not finish within its deadline of ${this.#deadlineMs} ms`);
+        failures.report(handlerOf(call.login), `it did not finish within its deadline of ${deadlineMs} ms`);
         resolve(UNDECIDED);
-      }, this.#deadlineMs);
-      void this.#ask(call)
+      }, deadlineMs);
+      void ask(call)
         .then(resolve)
         .finally(() => clearTimeout(timer));
     });
-    this.#unfinished--;
-    this.#waiting.shift()?.();
+    unfinished--;
+    waiting.shift()?.();
     return decision;
   }
 
   /** Skips a login that would be abandoned before it is decided. Otherwise a long queue would make every one too late. */
-  async #ask({ login, expiresAt = Number.POSITIVE_INFINITY }: LoginCall): Promise<Decision> {
+  async function ask({ login, expiresAt = Number.POSITIVE_INFINITY }: LoginCall): Promise<Decision> {
     const startedAt = machineMs();
-    if (expiresAt - startedAt < Math.min(2 * this.#lastMs, AUTHENTICATOR_MS_MAX / 2)) return UNDECIDED;
+    if (expiresAt - startedAt < Math.min(2 * lastMs, AUTHENTICATOR_MS_MAX / 2)) return UNDECIDED;
     const handler = handlerOf(login);
-    const decision = await this.#failures.contain(handler, async () => {
-      const identity = await this.#definition[handler]?.(login, this.#actor.context);
+    const decision = await failures.contain(handler, async () => {
+      const identity = await definition[handler]?.(login, actor.context);
       return ok(identity ? checkIdentity(identity) : null);
     });
-    this.#lastMs = machineMs() - startedAt;
+    lastMs = machineMs() - startedAt;
     return decision ?? UNDECIDED;
   }
+
+  const { concurrentLogins } = definition;
+  return (call: LoginCall) =>
+    concurrentLogins === undefined ? decideInMailbox(call) : decideBeside(call, concurrentLogins);
 }

@@ -34,7 +34,7 @@ import { forwardedSource } from './forwarder.ts';
 import { HandlerFailures } from './handler-failures.ts';
 import { Interceptions } from './interceptions.ts';
 import type { InterceptorSetup } from './interceptor.ts';
-import { PluginLogins } from './logins.ts';
+import { loginDecider } from './logins.ts';
 import { Publisher } from './publisher.ts';
 import { BATCH_MEMORY_SHARE } from './records.ts';
 import type { SchemaValidator } from './schema-validator.ts';
@@ -78,7 +78,7 @@ export class RunningPlugin {
   readonly #tailers: Tailer[] = [];
   readonly #unread: UnreadPartitions | undefined;
   readonly #failures: HandlerFailures;
-  readonly #logins: PluginLogins;
+  readonly #decideLogin: ReturnType<typeof loginDecider>;
   readonly #interceptions: Interceptions | undefined;
   /** The batches and logins that are not answered yet. */
   readonly #unanswered = new Set<Promise<unknown>>();
@@ -141,7 +141,7 @@ export class RunningPlugin {
     }
     if (routesTo.length > 0)
       this.#tailers.push(new Tailer(broker, publisher, forwardedSource(broker, publisher, this.manifest), log.warn));
-    this.#logins = new PluginLogins(definition, this.actor, failures, deadlineMs);
+    this.#decideLogin = loginDecider(definition, this.actor, failures, deadlineMs);
     const setup = { broker, failures, announce, manifest: this.manifest, batchBytesMax: this.#batchBytesMax };
     this.#interceptions =
       definition.intercept && new Interceptions({ ...setup, intercept: definition.intercept }, this.actor);
@@ -206,7 +206,7 @@ export class RunningPlugin {
         if (validator !== undefined) return this.#validate(validator, call, bytes).then(respond);
         return this.#track(this.#intercept(call, bytes, respond));
       case 'authenticate':
-        return this.#track(this.#logins.decide(call).then((result) => respond({ result })));
+        return this.#track(this.#decideLogin(call).then((result) => respond({ result })));
       case 'deliver':
         // The message must queue behind the `start` handler, which follows the start of the consumers.
         return Promise.resolve(this.#startingConsumers).then(() =>

@@ -80,29 +80,20 @@ class Reader {
 }
 
 /** Checks a payload without building its value. */
-class Checker {
-  readonly #reader: Reader;
-  readonly #path: (string | number)[];
-  #valuesLeft: number;
+function checkValue(reader: Reader, root: AvroType, path: (string | number)[], valuesMax: number): void {
+  let valuesLeft = valuesMax;
 
-  constructor(reader: Reader, path: (string | number)[], valuesMax: number) {
-    this.#reader = reader;
-    this.#path = path;
-    this.#valuesLeft = valuesMax;
-  }
-
-  value(type: AvroType): unknown {
-    const reader = this.#reader;
+  function check(type: AvroType): unknown {
     switch (type.kind) {
       case 'record':
-        for (const field of type.fields) this.#member(field.name, field.type);
+        for (const field of type.fields) member(field.name, field.type);
         return;
       case 'array':
-        return reader.blocks((index) => this.#member(index, type.items));
+        return reader.blocks((index) => member(index, type.items));
       case 'map':
-        return reader.blocks(() => this.#member(reader.string().toString(), type.items));
+        return reader.blocks(() => member(reader.string().toString(), type.items));
       case 'union':
-        return this.value(reader.choice(type.branches, 'union branch'));
+        return check(reader.choice(type.branches, 'union branch'));
       case 'boolean':
         if (reader.byte() > 1) throw new Error('a boolean must be 0 or 1');
         return;
@@ -118,12 +109,14 @@ class Checker {
     }
   }
 
-  #member(name: string | number, type: AvroType): void {
-    if (this.#path.push(name) > DEPTH_MAX) throw new Error(`nested more than ${DEPTH_MAX} levels deep`);
-    if (--this.#valuesLeft < 0) throw new Error('the message has too many values');
-    this.value(type);
-    this.#path.pop();
+  function member(name: string | number, type: AvroType): void {
+    if (path.push(name) > DEPTH_MAX) throw new Error(`nested more than ${DEPTH_MAX} levels deep`);
+    if (--valuesLeft < 0) throw new Error('the message has too many values');
+    check(type);
+    path.pop();
   }
+
+  check(root);
 }
 
 /** Reads a type that the checker and the decoder treat alike. Text and bytes are returned as views. */
@@ -182,7 +175,7 @@ function decodeValue(reader: Reader, type: AvroType): unknown {
 function checkPayload(type: AvroType, payload: Buffer, valuesMax = Number.POSITIVE_INFINITY): string | null {
   return locateProblem((path) => {
     const reader = new Reader(payload);
-    new Checker(reader, path, Math.min(valuesMax, VALUES_PER_BYTE_MAX * payload.length + EMPTY_VALUES_MAX)).value(type);
+    checkValue(reader, type, path, Math.min(valuesMax, VALUES_PER_BYTE_MAX * payload.length + EMPTY_VALUES_MAX));
     if (reader.position < payload.length) throw new Error(`${payload.length - reader.position} bytes follow the value`);
   });
 }

@@ -9,7 +9,7 @@ import { connect, MqttClient } from 'mqtt';
 import { WebSocketServer } from 'ws';
 import { Connection } from '../../../src/connectors/kinds/mqtt/connection.ts';
 import { awaitTransfers, UploadRate } from '../../../src/connectors/kinds/mqtt/keep-alive.ts';
-import { PingReceipts } from '../../../src/connectors/kinds/mqtt/ping-receipts.ts';
+import { pingReceipts } from '../../../src/connectors/kinds/mqtt/ping-receipts.ts';
 import { SimulatedClock } from '../../support/client/simulated-clock.ts';
 
 const CONNACK = Buffer.of(0x20, 2, 0, 0);
@@ -52,10 +52,10 @@ test('a message of QoS 0 is confirmed only by a ping that followed it', async (t
   const client = new MqttClient(() => stream, { keepalive: 0, reconnectPeriod: 0 });
   stream.push(CONNACK);
   await new Promise((resolve) => client.once('connect', resolve));
-  const receipts = new PingReceipts(client);
+  const receiptFor = pingReceipts(client);
   let confirmed = 0;
   client.sendPing();
-  for (const bytes of [100_000, 100_000, 1, 1]) void receipts.after(bytes).then(() => confirmed++);
+  for (const bytes of [100_000, 100_000, 1, 1]) void receiptFor(bytes).then(() => confirmed++);
   for (const expected of [0, 1, 2, 4]) {
     stream.push(PINGRESP);
     await turn();

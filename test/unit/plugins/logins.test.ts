@@ -5,7 +5,7 @@ import { ok } from '../../../src/model/faults.ts';
 import { type ActorServices, PluginActor } from '../../../src/plugins/worker/actor.ts';
 import type { AnyPlugin } from '../../../src/plugins/worker/definition.ts';
 import { HandlerFailures } from '../../../src/plugins/worker/handler-failures.ts';
-import { PluginLogins } from '../../../src/plugins/worker/logins.ts';
+import { loginDecider } from '../../../src/plugins/worker/logins.ts';
 import { machineMs } from '../../../src/plugins/worker-protocol.ts';
 
 async function start(members: Partial<AnyPlugin>, deadlineMs = 60_000) {
@@ -14,9 +14,9 @@ async function start(members: Partial<AnyPlugin>, deadlineMs = 60_000) {
   const services = { deadlineMs: 60_000, failures } as ActorServices;
   const actor = new PluginActor(services, { plugin: 'test', node: 1 }, () => definition);
   await actor.start();
-  const logins = new PluginLogins(definition, actor, failures, deadlineMs);
+  const decide = loginDecider(definition, actor, failures, deadlineMs);
   return (username: string, expiresAt = Number.POSITIVE_INFINITY) =>
-    logins.decide({
+    decide({
       kind: 'authenticate',
       expiresAt,
       login: { type: 'none', username, address: '', encrypted: false },

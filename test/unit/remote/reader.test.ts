@@ -8,7 +8,7 @@ import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { RemoteHead } from '../../../src/model/topics/remote.ts';
 import { DownloadRing, type Extent, returnLoan } from '../../../src/node/remote/download-ring.ts';
 import { type DataObject, frame } from '../../../src/node/remote/format.ts';
-import { ObjectBuilder } from '../../../src/node/remote/object-builder.ts';
+import { buildObject } from '../../../src/node/remote/object-builder.ts';
 import { RemoteReader } from '../../../src/node/remote/reader.ts';
 import { type ObjectStore, StoreError } from '../../../src/object-stores/store.ts';
 import { stampBatch } from '../../../src/records/batch.ts';
@@ -31,11 +31,17 @@ const batches = Array.from({ length: BLOCKS }, (_, offset) => {
 const stored = new Map<string, Buffer>();
 const objects: DataObject[] = [];
 for (let base = 0; base < BLOCKS; base = objects.at(-1)?.end ?? BLOCKS) {
-  const { object, content } = await new ObjectBuilder(head, `${base}.data`, async (_head, offset) => ({
-    bytes: batches[offset] as Buffer,
-    aborted: [],
-    next: id(offset + 1),
-  })).build(base, BLOCKS);
+  const { object, content } = await buildObject(
+    head,
+    `${base}.data`,
+    async (_head, offset) => ({
+      bytes: batches[offset] as Buffer,
+      aborted: [],
+      next: id(offset + 1),
+    }),
+    base,
+    BLOCKS,
+  );
   objects.push(object);
   stored.set(`log/${object.name}`, content);
 }

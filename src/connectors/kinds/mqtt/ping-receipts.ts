@@ -5,36 +5,28 @@ import { KIB } from '../../../model/limits.ts';
 /** A long run of messages is confirmed in steps, so that its progress shows on a thin link. */
 const STEP_BYTES = 64 * KIB;
 
-export class PingReceipts {
-  readonly #client: MqttClient;
+/** Returns a function that resolves once the message that was just published has arrived. */
+export function pingReceipts(client: MqttClient): (bytes: number) => Promise<void> {
   /** The messages before each unanswered PINGREQ, including the pings of the keep-alive. */
-  readonly #pinged: (() => void)[][] = [];
-  #unpinged: (() => void)[] = [];
-  #unpingedBytes = 0;
+  const pinged: (() => void)[][] = [];
+  const unpinged: (() => void)[] = [];
+  let unpingedBytes = 0;
+  const ping = (): void => {
+    if (unpinged.length > 0 && client.stream.writable) client.sendPing();
+  };
 
-  constructor(client: MqttClient) {
-    this.#client = client;
-    client.on('packetsend', ({ cmd }) => {
-      if (cmd !== 'pingreq') return;
-      this.#pinged.push(this.#unpinged);
-      this.#unpinged = [];
-      this.#unpingedBytes = 0;
+  client.on('packetsend', ({ cmd }) => {
+    if (cmd !== 'pingreq') return;
+    pinged.push(unpinged.splice(0));
+    unpingedBytes = 0;
+  });
+  client.on('packetreceive', ({ cmd }) => {
+    if (cmd === 'pingresp') for (const confirm of pinged.shift() ?? []) confirm();
+  });
+  return (bytes) =>
+    new Promise((resolve) => {
+      if (unpinged.push(resolve) === 1) setImmediate(ping);
+      unpingedBytes += bytes;
+      if (unpingedBytes >= STEP_BYTES) ping();
     });
-    client.on('packetreceive', ({ cmd }) => {
-      if (cmd === 'pingresp') for (const confirm of this.#pinged.shift() ?? []) confirm();
-    });
-  }
-
-  /** Resolves once the message that was just published has arrived. */
-  after(bytes: number): Promise<void> {
-    return new Promise((resolve) => {
-      if (this.#unpinged.push(resolve) === 1) setImmediate(() => this.#ping());
-      this.#unpingedBytes += bytes;
-      if (this.#unpingedBytes >= STEP_BYTES) this.#ping();
-    });
-  }
-
-  #ping(): void {
-    if (this.#unpinged.length > 0 && this.#client.stream.writable) this.#client.sendPing();
-  }
 }

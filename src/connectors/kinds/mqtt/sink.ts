@@ -31,7 +31,7 @@ import { checkConnection } from '../brokers/options.ts';
 import { type Connection, connectBridge } from './connection.ts';
 import { type Announcement, brokersPassed, digestOf, hasBeenAt, shortId, withBroker } from './loops.ts';
 import { BRIDGE_OPTIONS, checkMqttUrl, mapName, topicName } from './options.ts';
-import { PingReceipts } from './ping-receipts.ts';
+import { pingReceipts } from './ping-receipts.ts';
 
 const OPTIONS = { ...BRIDGE_OPTIONS, name: optional(topicName), qos: optional(integer(0, 2)), dropHeaders };
 type Options = OptionsOf<typeof OPTIONS>;
@@ -149,7 +149,7 @@ class MqttLink implements Link {
   /** Each message is published after the one before it. */
   #lastTurn: Promise<unknown> = Promise.resolve();
   #announcing: { readonly entries: Announcement[number][]; readonly done: Promise<unknown> } | undefined;
-  readonly #receipts: PingReceipts;
+  readonly #receiptFor: (bytes: number) => Promise<void>;
 
   constructor(connection: Connection, options: Options, context: ConnectorContext, own: string, names: Names) {
     names.forget();
@@ -161,7 +161,7 @@ class MqttLink implements Link {
     this.#own = own;
     const { receiveMaximum = WINDOW_MAX } = connection.connack?.properties ?? {};
     this.window = connection.version === 5 ? Math.min(WINDOW_MAX, receiveMaximum) : MQTT_3_WINDOW;
-    this.#receipts = new PingReceipts(connection.client);
+    this.#receiptFor = pingReceipts(connection.client);
   }
 
   close(): void {
@@ -250,7 +250,7 @@ class MqttLink implements Link {
         else client.stream.destroy();
       }),
     );
-    const arrived = options.qos === 0 ? this.#receipts.after(payload.length) : undefined;
+    const arrived = options.qos === 0 ? this.#receiptFor(payload.length) : undefined;
     return this.lifetime.within(confirmed.then(() => arrived));
   }
 }

@@ -29,81 +29,67 @@ interface Line {
   readonly freeAt: Record<Direction, number>;
 }
 
-/** One direction of a connection. */
-class Flow {
-  readonly #direction: Direction;
-  readonly #from: Socket;
-  readonly #to: Socket;
-  readonly #line: Line;
-  readonly #observer: ConnectionObserver | undefined;
-  readonly #queue: { bytes: Buffer; readonly arrivedAt: number }[] = [];
-  #queuedBytes = 0;
-  #packetDueAt: number | undefined;
-  #timer: NodeJS.Timeout | undefined;
+/** Relays one direction of a connection. Returns the function that passes on the bytes that are due. */
+function startFlow(direction: Direction, from: Socket, to: Socket, line: Line, observer?: ConnectionObserver) {
+  const queue: { bytes: Buffer; readonly arrivedAt: number }[] = [];
+  let queuedBytes = 0;
+  let packetDueAt: number | undefined;
+  let timer: NodeJS.Timeout | undefined;
 
-  constructor(direction: Direction, from: Socket, to: Socket, line: Line, observer: ConnectionObserver | undefined) {
-    this.#direction = direction;
-    this.#from = from;
-    this.#to = to;
-    this.#line = line;
-    this.#observer = observer;
-    from.on('data', (bytes: Buffer) => {
-      this.#queue.push({ bytes, arrivedAt: performance.now() });
-      this.#queuedBytes += bytes.length;
-      this.pump();
-    });
-    from
-      .on('error', () => undefined)
-      .on('end', this.pump)
-      .on('close', this.pump);
-    to.on('connect', this.pump).on('drain', this.pump).on('close', this.pump);
-  }
-
-  readonly pump = (): void => {
-    clearTimeout(this.#timer);
-    const [from, to] = [this.#from, this.#to];
+  const pump = (): void => {
+    clearTimeout(timer);
     const isHeld = (): boolean =>
-      this.#line.condition.held?.includes(this.#direction) === true || to.connecting || to.writableNeedDrain;
-    while (this.#queue.length > 0 && (to.destroyed || !isHeld()) && this.#passNext());
-    if (this.#queuedBytes > QUEUED_BYTES_MAX) from.pause();
+      line.condition.held?.includes(direction) === true || to.connecting || to.writableNeedDrain;
+    while (queue.length > 0 && (to.destroyed || !isHeld()) && passNext());
+    if (queuedBytes > QUEUED_BYTES_MAX) from.pause();
     else from.resume();
-    if (this.#queue.length > 0 || to.destroyed || isHeld()) return;
+    if (queue.length > 0 || to.destroyed || isHeld()) return;
     if (from.destroyed) to.destroySoon();
     else if (from.readableEnded) to.end();
   };
 
   /** Returns false if the next bytes are not due yet. */
-  #passNext(): boolean {
-    const next = this.#queue[0] as { bytes: Buffer; arrivedAt: number };
-    const { freeAt } = this.#line;
-    const { delayMs = 0, bytesPerSecond } = this.#to.destroyed ? {} : this.#line.condition;
+  function passNext(): boolean {
+    const next = queue[0] as { bytes: Buffer; arrivedAt: number };
+    const { freeAt } = line;
+    const { delayMs = 0, bytesPerSecond } = to.destroyed ? {} : line.condition;
     const now = performance.now();
     const bytes = bytesPerSecond ? next.bytes.subarray(0, PACKET_BYTES) : next.bytes;
-    if (bytesPerSecond && this.#packetDueAt === undefined) {
-      this.#packetDueAt = Math.max(now, freeAt[this.#direction]) + (1_000 * bytes.length) / bytesPerSecond;
-      freeAt[this.#direction] = this.#packetDueAt;
+    if (bytesPerSecond && packetDueAt === undefined) {
+      packetDueAt = Math.max(now, freeAt[direction]) + (1_000 * bytes.length) / bytesPerSecond;
+      freeAt[direction] = packetDueAt;
     }
-    const dueAt = Math.max(next.arrivedAt + delayMs, (bytesPerSecond && this.#packetDueAt) ?? 0);
+    const dueAt = Math.max(next.arrivedAt + delayMs, (bytesPerSecond && packetDueAt) ?? 0);
     if (dueAt > now) {
-      this.#timer = setTimeout(this.pump, Math.ceil(dueAt - now));
+      timer = setTimeout(pump, Math.ceil(dueAt - now));
       return false;
     }
-    this.#packetDueAt = undefined;
-    this.#queuedBytes -= bytes.length;
+    packetDueAt = undefined;
+    queuedBytes -= bytes.length;
     next.bytes = next.bytes.subarray(bytes.length);
-    if (next.bytes.length === 0) this.#queue.shift();
-    if (!this.#to.destroyed) this.#to.write(bytes);
-    this.#observer?.bytes(this.#direction, bytes, !this.#to.destroyed);
+    if (next.bytes.length === 0) queue.shift();
+    if (!to.destroyed) to.write(bytes);
+    observer?.bytes(direction, bytes, !to.destroyed);
     return true;
   }
+
+  from.on('data', (bytes: Buffer) => {
+    queue.push({ bytes, arrivedAt: performance.now() });
+    queuedBytes += bytes.length;
+    pump();
+  });
+  from.on('error', () => undefined);
+  from.on('end', pump).on('close', pump);
+  to.on('connect', pump).on('drain', pump).on('close', pump);
+  return pump;
 }
 
 export class Links {
   readonly #observe: ((socket: Socket) => ConnectionObserver | undefined) | undefined;
   readonly #line: Line = { condition: {}, freeAt: { up: 0, down: 0 } };
   readonly #relays: { readonly front: number; readonly port: number; readonly server: Server }[] = [];
-  /** Each open socket, with the flow that writes to it. */
-  readonly #flows = new Map<Socket, Flow>();
+  /** Each open socket, with the pump of the flow that writes to it. */
+  readonly #flows = new Map<Socket, () => void>();
 
   constructor(observe?: (socket: Socket) => ConnectionObserver | undefined) {
     this.#observe = observe;
@@ -126,7 +112,7 @@ export class Links {
 
   set condition(condition: LinkCondition) {
     this.#line.condition = condition;
-    for (const flow of this.#flows.values()) flow.pump();
+    for (const pump of this.#flows.values()) pump();
   }
 
   /** Both ends of every connection get a TCP reset, and the bytes on the link are lost. */
@@ -144,8 +130,8 @@ export class Links {
   #accept(program: Socket, port: number): void {
     const node = connect({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true });
     const observer = this.#observe?.(program);
-    this.#flows.set(node, new Flow('up', program, node, this.#line, observer));
-    this.#flows.set(program, new Flow('down', node, program, this.#line, observer));
+    this.#flows.set(node, startFlow('up', program, node, this.#line, observer));
+    this.#flows.set(program, startFlow('down', node, program, this.#line, observer));
     for (const socket of [program, node]) socket.on('close', () => this.#flows.delete(socket));
     program.on('close', () => observer?.closed());
   }
