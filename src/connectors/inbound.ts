@@ -19,12 +19,10 @@ export function receivedOf(message: InboundMessage, topic: string, now: number, 
   const { headers = [] } = message;
   const entries = Array.isArray(headers) || headers instanceof Map ? [...headers] : Object.entries(headers);
   return new ReceivedMessage({
-    ...{
-      topic: message.topic ?? topic,
-      partition: message.partition ?? -1,
-      offset,
-      timestamp: message.timestamp ?? now,
-    },
+    topic: message.topic ?? topic,
+    partition: message.partition ?? -1,
+    offset,
+    timestamp: message.timestamp ?? now,
     ...{ key: toBuffer(message.key), value: toBuffer(message.value) },
     headers: entries.map((entry) => {
       const [key, value] = Array.isArray(entry) ? entry : [entry.key, entry.value];

@@ -37,21 +37,18 @@ export function releaseReserveIfFull(folder: string): void {
 
 /** Writes the missing reserves whenever the disk has room. Returns the function that stops this. */
 export function keepReserves(folder: string, fence: WriteFence): () => Promise<unknown> {
-  let writing: Promise<unknown> = Promise.resolve();
-  let isWriting = false;
+  let writing: Promise<unknown> | undefined;
   const inTurn = (step: () => Promise<unknown>): void => {
-    if (isWriting) return;
-    isWriting = true;
     // After a failure, the next check tries again.
-    writing = Promise.allSettled([step()]).then(() => {
-      isWriting = false;
+    writing ??= Promise.allSettled([step()]).then(() => {
+      writing = undefined;
     });
   };
   const makeFolder = (): Promise<unknown> => mkdir(join(folder, FOLDER), { recursive: true, mode: 0o750 });
   const check = (): void => inTurn(() => makeFolder().then(() => writeMissing(folder, fence)));
   inTurn(makeFolder);
   const timer = setInterval(check, CHECK_MS).unref();
-  return () => {
+  return async () => {
     clearInterval(timer);
     return writing;
   };

@@ -8,7 +8,7 @@ import type { PartitionRequest } from '../../actors/partition/contract.ts';
 import type { PluginGatewayRequest } from '../../actors/plugins/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import { writeInt64 } from '../base/bytes.ts';
-import { ReceivedMessage } from '../client/received-message.ts';
+import type { ReceivedMessage } from '../client/received-message.ts';
 import { admit } from '../core/delivery/admission.ts';
 import { isInbox } from '../model/components/keyed-actors.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
@@ -18,7 +18,7 @@ import type { MetadataDocument } from '../model/metadata/documents.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topics/topic.ts';
 import type { Ask } from '../plugins/broker.ts';
 import type { ActorAddress } from '../plugins/index.ts';
-import { buildBatch, runsOf, toBuffer } from '../plugins/worker/records.ts';
+import { buildBatch, messageAt, runsOf } from '../plugins/worker/records.ts';
 import type { RequestOf } from '../requests/request.ts';
 
 /** The only request to a group's coordinator: that for its committed offsets. */
@@ -82,11 +82,8 @@ export class MemoryBroker {
     const admitted = admit(message, topic, this.#now(), 0);
     if ('code' in admitted) return admitted;
     const log = this.#logs[admitted.log] as ReceivedMessage[];
-    const stored = new ReceivedMessage({
-      ...{ topic: topic.name, partition: admitted.partition, offset: log.length, timestamp: admitted.timestamp },
-      ...{ key: toBuffer(message.key), value: toBuffer(message.value) },
-      headers: message.headers.map(({ key, value }) => ({ key, value: toBuffer(value) })),
-    });
+    const { partition, timestamp } = admitted;
+    const stored = messageAt({ ...message, offset: log.length, timestamp }, topic.name, partition);
     log.push(stored);
     return stored;
   }

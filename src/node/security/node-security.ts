@@ -5,19 +5,15 @@ import { serveCalls } from '../../../runtime/threads/call-channel.ts';
 import type { System } from '../../../runtime/threads/system.ts';
 import type { ConnectOptions } from '../../client/connect-options.ts';
 import {
-  type Action,
-  type Allowance,
   ANONYMOUS,
   type AuditEvent,
   type Authenticator,
   type Credentials,
-  type LoginRule,
   type Origin,
   type Principal,
-  type Resource,
   type ServiceSecurity,
 } from '../../model/access/access.ts';
-import { type Fault, failed, ok, type Result } from '../../model/faults.ts';
+import { failed, ok, type Result } from '../../model/faults.ts';
 import { id } from '../../model/ids.ts';
 import { Refusal } from '../../model/refusal.ts';
 import type { AccessReply, AccessRequest } from '../../requests/calls/access.ts';
@@ -117,25 +113,11 @@ export class NodeSecurity implements ServiceSecurity {
     await this.#store.read();
   }
 
-  authorize(principal: Principal, action: Action, resource: Resource, implied?: boolean): Fault | null {
-    return this.#store.policy.authorize(principal, action, resource, implied);
-  }
-
-  allowance(principal: Principal): Allowance | undefined {
-    return this.#store.policy.allowance(principal);
-  }
-
-  effectsOn(name: string): LoginRule['effect'][] {
-    return this.#store.policy.effectsOn(name);
-  }
-
-  teamsOf(principal: Principal): string[] {
-    return this.#store.policy.teamsOf(principal);
-  }
-
-  revoked(principal: Principal): Fault | null {
-    return this.#store.policy.revoked(principal);
-  }
+  readonly authorize: ServiceSecurity['authorize'] = (...request) => this.#store.policy.authorize(...request);
+  readonly allowance: ServiceSecurity['allowance'] = (principal) => this.#store.policy.allowance(principal);
+  readonly effectsOn: ServiceSecurity['effectsOn'] = (name) => this.#store.policy.effectsOn(name);
+  readonly teamsOf: ServiceSecurity['teamsOf'] = (principal) => this.#store.policy.teamsOf(principal);
+  readonly revoked: ServiceSecurity['revoked'] = (principal) => this.#store.policy.revoked(principal);
 
   audit(principal: Principal, event: AuditEvent): void {
     if (keepsAuditLog(this.#settings)) this.#auditLog.append(principal, event);

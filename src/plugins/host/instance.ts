@@ -1,4 +1,5 @@
 /** One run of a plugin, from loading its module until it ends. */
+
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { deferred } from '../../../runtime/platform/promises.ts';
@@ -44,10 +45,10 @@ export class PluginInstance {
   /** Counts ticks instead of elapsed time, so that a pause of the node itself is not blamed on the plugin. */
   #silentMs = 0;
   #manifest: Manifest | undefined;
-  #onLoaded: ((manifest: Manifest) => void) | undefined;
+  readonly #loaded = deferred<Manifest | null>();
   #onStarted: ((started: boolean) => void) | undefined;
   /** Null if the process ended first. */
-  readonly loaded: Promise<Manifest | null>;
+  readonly loaded = this.#loaded.promise;
   /** Resolves with the reason. */
   readonly ended: Promise<string>;
   report: WorkerReport = { memoryBytes: 0, metrics: [], partitions: 0, waits: [] };
@@ -63,14 +64,11 @@ export class PluginInstance {
     this.#process = launch(options, (message) => this.#receive(message));
     this.ended = this.#process.ended;
     const timer = setInterval(() => this.#checkResponsive(), PING_MS);
-    this.loaded = new Promise((resolve) => {
-      this.#onLoaded = resolve;
-      void this.ended.then(() => {
-        clearInterval(timer);
-        this.#hasEnded = true;
-        resolve(null);
-        for (const settle of this.#calls.values()) settle(null);
-      });
+    void this.ended.then(() => {
+      clearInterval(timer);
+      this.#hasEnded = true;
+      this.#loaded.resolve(null);
+      for (const settle of this.#calls.values()) settle(null);
     });
     this.#process.send({ type: 'load', options, time: brokerTime().snapshot() });
   }
@@ -130,7 +128,7 @@ export class PluginInstance {
       case 'loaded':
         this.#manifest = message.manifest;
         this.#silentMs = 0;
-        this.#onLoaded?.(message.manifest);
+        this.#loaded.resolve(message.manifest);
         break;
       case 'started':
         this.#onStarted?.(true);

@@ -42,8 +42,10 @@ export function toBuffer(payload: Payload): Buffer | null {
   return payload ? Buffer.from(payload.buffer, payload.byteOffset, payload.length) : null;
 }
 
-/** Returns the cursor's current record. */
-export const messageAt = (records: Records, topic: string, partition: number): ReceivedMessage =>
+type PlacedContent = TimedContent & { readonly offset: number };
+
+/** Returns a record, such as the current one of a cursor, as a message. */
+export const messageAt = (records: PlacedContent, topic: string, partition: number): ReceivedMessage =>
   new ReceivedMessage({
     topic,
     partition,

@@ -41,11 +41,9 @@ export const hasStorePerPartition = ({ hasStore, isSingleton, sink, actors }: Co
 export function asOriginal(plan: ConsumePlan, message: ReceivedMessage): ReceivedMessage {
   const numberOf = (name: string): number => Number(message.header(name) || Number.NaN);
   const topic = message.header(DEAD_LETTER.topic);
-  const [partition, offset, timestamp] = [
-    numberOf(DEAD_LETTER.partition),
-    numberOf(DEAD_LETTER.offset),
-    numberOf(DEAD_LETTER.timestamp),
-  ];
+  const partition = numberOf(DEAD_LETTER.partition);
+  const offset = numberOf(DEAD_LETTER.offset);
+  const timestamp = numberOf(DEAD_LETTER.timestamp);
   if (
     !topic ||
     message.header(UNVERIFIED_ORIGIN) !== undefined ||

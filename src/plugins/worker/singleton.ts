@@ -1,7 +1,7 @@
 /** Runs a plugin's `singleton` while this node leads the log of the plugin's group, and again after each failure. */
 import { setTimeout } from 'node:timers/promises';
 import { errorText } from '../../client/queue/content.ts';
-import { ReceivedMessage } from '../../client/received-message.ts';
+import type { ReceivedMessage } from '../../client/received-message.ts';
 import { coordinatorOf } from '../../core/group/hash.ts';
 import type { PartitionId } from '../../model/ids.ts';
 import type { Backoff } from '../../model/queues/queue.ts';
@@ -16,7 +16,7 @@ import { stackOf } from './handler-failures.ts';
 import { HELD_MS, Holds } from './holds.ts';
 import { Progress } from './progress.ts';
 import { draftOf } from './publisher.ts';
-import { toBuffer } from './records.ts';
+import { messageAt } from './records.ts';
 
 type Declaration = NonNullable<AnyPlugin['singleton']>;
 type Tools = Omit<PluginTools, 'plan' | 'keeper'>;
@@ -157,11 +157,8 @@ export class Singleton {
       },
       healthy: () => void (signal.aborted || this.#recover()),
       deadLetter: async (message, error = '') => {
-        const { topic, key, value, headers, timestamp } = draftOf(message, clock.now());
-        const dead = new ReceivedMessage({
-          ...{ topic, partition: -1, offset: -1, timestamp, key: toBuffer(key), value: toBuffer(value) },
-          headers: headers.map((header) => ({ key: header.key, value: toBuffer(header.value) })),
-        });
+        const draft = draftOf(message, clock.now());
+        const dead = messageAt({ ...draft, offset: -1 }, draft.topic, -1);
         for (const letter of await deadLettersOf(broker, this.#plan, [[dead, errorText(error)]]))
           await publisher.publish(letter);
         api.count('dead_letters');

@@ -3,10 +3,8 @@ import { createRequire } from 'node:module';
 import protobuf from 'protobufjs';
 
 /** Their fields are not checked. */
-const OPAQUE_MESSAGES = {
-  'google.type':
-    'Color Date DateTime Decimal Expr Fraction Interval LatLng LocalizedText Money PhoneNumber PostalAddress Quaternion TimeOfDay TimeZone',
-};
+const GOOGLE_MESSAGES =
+  'Color Date DateTime Decimal Expr Fraction Interval LatLng LocalizedText Money PhoneNumber PostalAddress Quaternion TimeOfDay TimeZone';
 const GOOGLE_ENUMS = ['CalendarPeriod', 'DayOfWeek', 'Month'];
 
 /** `type` is a message of the file, by which a registered copy of it is recognized. */
@@ -41,8 +39,7 @@ function definitionsOf(file: string): protobuf.Root {
   const root = new protobuf.Root();
   if (json?.nested) root.addJSON(json.nested);
   else if (/^google\/types?\//.test(file)) {
-    for (const [path, names] of Object.entries(OPAQUE_MESSAGES))
-      for (const name of names.split(' ')) root.define(path).add(new protobuf.Type(name));
+    for (const name of GOOGLE_MESSAGES.split(' ')) root.define('google.type').add(new protobuf.Type(name));
     for (const name of GOOGLE_ENUMS) root.define('google.type').add(new protobuf.Enum(name, {}));
   }
   return root;
@@ -51,7 +48,7 @@ function definitionsOf(file: string): protobuf.Root {
 /** Adds the types of a well-known file, except those that a reference has already defined. */
 export function addKnownImport(root: protobuf.Root, file: string): void {
   const definitions = definitionsOf(file);
-  for (const path of ['google.protobuf', ...Object.keys(OPAQUE_MESSAGES)])
+  for (const path of ['google.protobuf', 'google.type'])
     for (const type of definitions.define(path).nestedArray)
       if (root.define(path).get(type.name) === null) root.define(path, { [type.name]: type.toJSON() });
 }

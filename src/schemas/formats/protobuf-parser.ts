@@ -291,15 +291,9 @@ class Parser {
   #range(max: number, endOffset: number): Range {
     const tokens = this.#tokens;
     const start = tokens.integer();
-    return {
-      start,
-      end:
-        (!tokens.accept('to')
-          ? start
-          : ['max', 'Max', 'MAX'].some((word) => tokens.accept(word))
-            ? max
-            : tokens.integer()) + endOffset,
-    };
+    if (!tokens.accept('to')) return { start, end: start + endOffset };
+    const isOpen = ['max', 'Max', 'MAX'].some((word) => tokens.accept(word));
+    return { start, end: (isOpen ? max : tokens.integer()) + endOffset };
   }
 
   #service(): void {

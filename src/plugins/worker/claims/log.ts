@@ -232,16 +232,9 @@ export class ClaimLog {
 
   /** Retention goes by a copy's own timestamp, so that of its record is its first header. */
   #copyOf(step: Step, { value, headers, timestamp }: TimedContent): Draft {
-    return {
-      ...{
-        topic: this.#name,
-        partition: CLAIMS,
-        key: Buffer.from(idOf(step), 'latin1'),
-        value,
-        timestamp: brokerNow(),
-      },
-      headers: value === null ? [] : [textHeader('time', String(timestamp)), ...headers],
-    };
+    const copied = value === null ? [] : [textHeader('time', String(timestamp)), ...headers];
+    const key = Buffer.from(idOf(step), 'latin1');
+    return { topic: this.#name, partition: CLAIMS, key, value, timestamp: brokerNow(), headers: copied };
   }
 
   async #readCopies(log: PartitionId, steps: readonly Step[]): Promise<Map<number, TimedContent>> {
