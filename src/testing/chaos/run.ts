@@ -163,12 +163,7 @@ function withLoad(stage: Stage, destination: Destination, environment: Environme
   const trace: Run['trace'] = async (id) => {
     const place = load.placeOf(id);
     const all = place && (await recipientsOf(cluster.node(1).adminUrl, place));
-    return (
-      all && {
-        atMs: history.elapsedMs,
-        recipients: all.filter(({ name }) => isOfApplication(name)),
-      }
-    );
+    return all && { atMs: history.elapsedMs, recipients: all.filter(({ name }) => isOfApplication(name)) };
   };
   return { ...stage, load, results, trace, tracesAtKill: new Map() };
 }

@@ -42,24 +42,19 @@ const UNSENT: Outcome = { type: 'unsent' };
 const measureResponse = (head: Uint8Array) => measure(head, RESPONSE_BYTES_MAX);
 
 export class SimulatedClient {
+  /** Changes on every connect and disconnect, so that events from earlier connections are ignored. */
+  connection = 0;
   readonly #options: ClientOptions;
   readonly #waiting = new Map<number, Waiting>();
   #network: Network;
   #state: 'down' | 'connecting' | 'greeting' | 'up' = 'down';
   #socket: Socket | null = null;
   #correlation = 0;
-  /** Incremented per connection, so that events from earlier connections are ignored. */
-  #connection = 0;
   #assembler = new FrameAssembler(measureResponse);
 
   constructor(options: ClientOptions) {
     this.#options = options;
     this.#network = options.network();
-  }
-
-  /** Changes on every connect and disconnect. */
-  get connection(): number {
-    return this.#connection;
   }
 
   /** Calls `done` asynchronously. A timeout completes the call as lost and leaves the connection open. */
@@ -89,9 +84,9 @@ export class SimulatedClient {
 
   #connect(): void {
     this.#state = 'connecting';
-    this.#connection += 1;
-    const connection = this.#connection;
-    const current = (): boolean => connection === this.#connection;
+    this.connection += 1;
+    const connection = this.connection;
+    const current = (): boolean => connection === this.connection;
     const handlers = {
       data: (chunk: Uint8Array) => {
         if (current()) this.#data(chunk);
@@ -120,7 +115,7 @@ export class SimulatedClient {
 
   /** Fails all pending calls. The next call reconnects. */
   #ended(): void {
-    this.#connection += 1;
+    this.connection += 1;
     this.#state = 'down';
     this.#socket = null;
     for (const correlation of [...this.#waiting.keys()]) this.#complete(correlation);

@@ -127,14 +127,10 @@ export class SimulatedCluster {
   /** A native client that picks a random node for each connection, unless it is given one. */
   client(name: string, node?: SimulatedNode): SimulatedClient {
     const { clock, internet } = this.world;
-    const address = (): { host: string; port: number } => ({
-      host: (node ?? this.pick(this.nodes)).name,
-      port: NATIVE_PORT,
-    });
     return new SimulatedClient({
       name,
       clock,
-      address,
+      address: () => ({ host: (node ?? this.pick(this.nodes)).name, port: NATIVE_PORT }),
       network: () => internet.host(name),
       heard: () => undefined,
       broken: this.violate,

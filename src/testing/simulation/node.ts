@@ -163,8 +163,10 @@ export class SimulatedNode {
     if (this.up) return;
     this.#starts = [...this.#starts, ++this.#startCount];
     this.inits = [];
-    this.#startTime();
     const { world, membership, settings, adjustInit = unchanged, adjustTree = unchanged } = this.#options;
+    this.time = new BrokerTime(this.#machine);
+    this.time.start(this.#savedTime);
+    if (membership === null) this.time.settle(this.time.skewMs);
     const plan = planOf(
       { ...settings, node: this.id, shards },
       this.#listeners,
@@ -217,12 +219,6 @@ export class SimulatedNode {
 
   get #cacheId(): string {
     return `${this.#boots}.${this.#mounts}`;
-  }
-
-  #startTime(): void {
-    this.time = new BrokerTime(this.#machine);
-    this.time.start(this.#savedTime);
-    if (this.#options.membership === null) this.time.settle(this.time.skewMs);
   }
 
   crash(kind: CrashKind): void {
@@ -363,17 +359,10 @@ export class SimulatedNode {
   #config({ seeds, rack }: Membership): ClusterConfig {
     const { name } = this;
     const endpoints = Object.fromEntries(this.#listeners.map((each) => [each.name, { host: name, port: each.port }]));
-    const identity = { id: this.id, name, directory: `${name}-disk-${this.#disks}` };
-    const registration = {
-      ...identity,
-      rack,
-      version: '0.0.0',
-      featureLevel: FEATURE_LEVEL,
-      endpoints,
-    };
+    const directory = `${name}-disk-${this.#disks}`;
     return {
       ...timingOf(this.#options.settings),
-      registration,
+      registration: { id: this.id, name, directory, rack, version: '0.0.0', featureLevel: FEATURE_LEVEL, endpoints },
       seeds,
       migrated: false,
       hostCrashed: mayHaveLostWrites(this.#lastRun, this.#cacheId),

@@ -28,7 +28,18 @@ export interface Evidence {
   readonly output: Upload | undefined;
 }
 
-export const blameBroker = (what: string): Judgement => ['broker', 'broker-failed', what];
+const judgementOf =
+  (party: Judgement[0], cause: Judgement[1]) =>
+  (summary: string): Judgement => [party, cause, summary];
+
+export const blameBroker = judgementOf('broker', 'broker-failed');
+const givenUp = judgementOf('application', 'given-up');
+const notDurable = judgementOf('application', 'subscription-is-not-durable');
+const maybeNotDurable = judgementOf('unknown', 'subscription-is-not-durable');
+const unconfirmed = judgementOf('application', 'unconfirmed-publish');
+const maybeUnconfirmed = judgementOf('unknown', 'unconfirmed-publish');
+const processedTwice = judgementOf('application', 'processed-twice');
+const maybeProcessedTwice = judgementOf('unknown', 'processed-twice');
 
 const mayBe =
   (wanted: TraceState) =>
@@ -42,52 +53,38 @@ export function judgeLoss(evidence: Evidence): Judgement {
   const { trace, deliveries, seesDeliveries } = evidence;
   if (trace === undefined)
     return ['unknown', 'unexplained', 'The message was never processed, and the broker could not trace it.'];
-  const givenUp = trace.recipients.find(({ state }) => GIVEN_UP.includes(state));
-  if (givenUp !== undefined)
-    return [
-      'application',
-      'given-up',
-      `The message was ${givenUp.state}, as the program or the settings of ${givenUp.name} demand.`,
-    ];
+  const abandoning = trace.recipients.find(({ state }) => GIVEN_UP.includes(state));
+  if (abandoning !== undefined)
+    return givenUp(`The message was ${abandoning.state}, as the program or the settings of ${abandoning.name} demand.`);
   // The program has ended by now, and its temporary queues with it.
   if (trace.recipients.length === 0)
-    return [
-      'application',
-      'subscription-is-not-durable',
+    return notDurable(
       'No durable queue, session or group of the program takes this message, so the broker does not keep it for the program.',
-    ];
+    );
   const last = deliveries.at(-1);
   const unread = trace.recipients.find(isOwed);
   if (unread !== undefined && (!last?.hasArrived || (evidence.traceAtKill?.recipients.every(isOwed) ?? true)))
-    return [
-      'application',
-      'subscription-is-not-durable',
+    return notDurable(
       `The message still waits for ${unread.name}, which the program does not read. Check that its group, queue or client id stays the same across restarts.`,
-    ];
+    );
   if (last?.hasArrived && evidence.ignoredSample !== undefined)
-    return [
-      'application',
-      'given-up',
+    return givenUp(
       `No message of sample ${evidence.ignoredSample} has a result, with or without faults. The program may skip or refuse that sample.`,
-    ];
+    );
   if (last?.hasArrived) return judgeDelivered(evidence, trace, last);
   if (last !== undefined)
-    return [
-      'unknown',
-      'subscription-is-not-durable',
+    return maybeNotDurable(
       'The message was lost on the link, and not sent again. That is correct for a consumer without acknowledgements or with a temporary queue, and otherwise a fault of the broker.',
-    ];
+    );
   if (!seesDeliveries)
     return ['unknown', 'unexplained', 'The message was never processed. The run cannot see whether it was delivered.'];
   if (evidence.wasPassedOver && trace.recipients.every(mayBe('acknowledged')))
     return blameBroker('The broker delivered the messages before and after this one, but never this one.');
   if (trace.recipients.every(({ kind, state }) => kind !== 'group' && state === 'acknowledged'))
     return blameBroker('The broker counts the message as acknowledged, although it never delivered it.');
-  return [
-    'unknown',
-    'subscription-is-not-durable',
+  return maybeNotDurable(
     "The message was never delivered. Either the program's subscription or position did not include it at the time, or the broker has skipped it.",
-  ];
+  );
 }
 
 /**
@@ -110,30 +107,18 @@ function judgeDelivered(evidence: Evidence, trace: Trace, last: Delivery): Judge
     const isSameQueue = !isGroup && trace.recipients.every((one) => one.kind === 'queue' || !mayBe('skipped')(one));
     return isSameQueue && !trace.recipients.some(mayBe('dropped'))
       ? blameBroker(what)
-      : [
-          'unknown',
-          'subscription-is-not-durable',
-          `${what} Either the next process started afresh, or the broker has lost it.`,
-        ];
+      : maybeNotDurable(`${what} Either the next process started afresh, or the broker has lost it.`);
   }
   if (![...atKill, ...trace.recipients].some(mayBe('acknowledged')))
-    return [
-      'unknown',
-      'subscription-is-not-durable',
-      'The message was delivered but not processed, and its queue or session no longer knows it.',
-    ];
+    return maybeNotDurable('The message was delivered but not processed, and its queue or session no longer knows it.');
   if (output !== undefined)
     return output.hasArrived
-      ? [
-          'unknown',
-          'unconfirmed-publish',
+      ? maybeUnconfirmed(
           "The program's output reached a node, but is not in the output topic. Either the program did not wait for its confirmation, or the broker has lost it.",
-        ]
-      : [
-          'application',
-          'unconfirmed-publish',
+        )
+      : unconfirmed(
           "The program's output was lost on the link, and the program neither sent it again nor left the message unacknowledged.",
-        ];
+        );
   const [did, cause] = isGroup
     ? (['committed an offset beyond the message', 'committed-before-the-work'] as const)
     : (['acknowledged the message', 'acknowledged-before-the-work'] as const);
@@ -164,13 +149,11 @@ function judgeDelivered(evidence: Evidence, trace: Trace, last: Delivery): Judge
 export function judgePluginLoss({ ignoredSample, trace }: Evidence, storedError: string | undefined): Judgement {
   const lastError = storedError ?? trace?.recipients.find(({ state }) => state === 'dead-lettered')?.error;
   if (lastError !== undefined)
-    return ['application', 'given-up', `The plugin made the message a dead letter, after the error: ${lastError}`];
+    return givenUp(`The plugin made the message a dead letter, after the error: ${lastError}`);
   if (ignoredSample !== undefined)
-    return [
-      'application',
-      'given-up',
+    return givenUp(
       `No message of sample ${ignoredSample} has a result, with or without faults. The plugin may skip or refuse that sample.`,
-    ];
+    );
   return [
     'unknown',
     'committed-before-the-work',
@@ -178,11 +161,9 @@ export function judgePluginLoss({ ignoredSample, trace }: Evidence, storedError:
   ];
 }
 
-export const PLUGIN_DUPLICATE: Judgement = [
-  'unknown',
-  'processed-twice',
+export const PLUGIN_DUPLICATE: Judgement = maybeProcessedTwice(
   "After a fault, a plugin's handler gets a message again, and repeats what it does outside its transaction. The broker is at fault only if the result is part of that transaction.",
-];
+);
 
 export const PLUGIN_DISORDER: Judgement = [
   'unknown',
@@ -194,28 +175,22 @@ export const PLUGIN_DISORDER: Judgement = [
 export function judgeDuplicate({ deliveries, seesDeliveries, end, faults }: Evidence): Judgement {
   const arrivals = deliveries.filter(({ hasArrived }) => hasArrived);
   if (arrivals.length <= 1 && seesDeliveries)
-    return [
-      'application',
-      'processed-twice',
+    return processedTwice(
       'The broker did not deliver the message again later, but it has several results. The program may have retried a write that had succeeded.',
-    ];
+    );
   if (faults.some(({ kind }) => kind === 'rolling-restart'))
-    return [
-      'unknown',
-      'processed-twice',
+    return maybeProcessedTwice(
       'The message was delivered again during a rolling restart. That is allowed only for an MQTT, AMQP or RocketMQ client whose node stops.',
-    ];
+    );
   if (end?.by === 'sigterm')
     return [
       'application',
       'unclean-shutdown',
       'After SIGTERM, the program ended without acknowledging work that it had done, so another process did the work again.',
     ];
-  return [
-    'application',
-    'processed-twice',
+  return processedTwice(
     'The broker delivered the message again, as at-least-once delivery allows, and the program repeated its work.',
-  ];
+  );
 }
 
 export function judgeOrder(first: Delivery | undefined, overtaking: Delivery | undefined): Judgement {
@@ -248,20 +223,12 @@ export function judgeUnstored(
       ? blameBroker(
           "A node got the message and responded, and the broker has also lost the run's own acknowledged messages.",
         )
-      : [
-          'unknown',
-          'unconfirmed-publish',
+      : maybeUnconfirmed(
           'A node got the message and responded. Either the program ignored an error or asked for too weak a confirmation, or the broker has lost the message.',
-        ];
+        );
   if (uploads.length === 0 && !seesUploads)
-    return [
-      'unknown',
-      'unconfirmed-publish',
+    return maybeUnconfirmed(
       'The run cannot see whether the message reached a node. That needs messages without compression, and ids of at least six characters.',
-    ];
-  return [
-    'application',
-    'unconfirmed-publish',
-    'The program reported the message as sent before the broker had confirmed it.',
-  ];
+    );
+  return unconfirmed('The program reported the message as sent before the broker had confirmed it.');
 }
