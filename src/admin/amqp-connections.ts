@@ -19,19 +19,13 @@ const PAGE_SIZE = 200;
 
 const AMQP_CLIENTS = { kind: 'clients', protocol: 'amqp', search: '', slow: false } as const;
 
-/** Without `describe` on the cluster, a user sees only its own and those of its teams' apps. */
 async function ofShard(broker: Broker, session: Session, at: ShardRef): Promise<AmqpConnection[]> {
-  const seesAll = session.may('describe', CLUSTER);
-  const { users } = session;
   const found: AmqpConnection[] = [];
-  for (let offset = 0, total = 1; offset < total; offset += PAGE_SIZE) {
-    const query = { ...AMQP_CLIENTS, inDetail: true, offset, limit: PAGE_SIZE };
-    const page = await broker.monitor(query, at).catch(nullIfRefused);
-    total = page?.total ?? 0;
-    for (const client of page?.items ?? [])
-      if (client.details && client.vhost !== undefined) found.push({ ...client, at } as AmqpConnection);
+  for (let offset = 0; ; offset += PAGE_SIZE) {
+    const { items, total } = await partOf(broker, session, at, { offset, limit: PAGE_SIZE });
+    found.push(...items);
+    if (offset + PAGE_SIZE >= total) return found;
   }
-  return found.filter(({ user = '' }) => seesAll || users.includes(user));
 }
 
 export async function amqpConnections(broker: Broker, session: Session, vhost?: string): Promise<AmqpConnection[]> {
@@ -40,7 +34,10 @@ export async function amqpConnections(broker: Broker, session: Session, vhost?: 
     .filter((one) => (vhost ?? one.vhost) === one.vhost);
 }
 
-/** A part of one shard's connections, with the number of all of them and of their channels. */
+/**
+ * A part of one shard's connections, with the number of all of them and of their channels. Without `describe` on the
+ * cluster, a user sees only its own and those of its teams' apps.
+ */
 async function partOf(broker: Broker, session: Session, at: ShardRef, { offset, limit }: Part) {
   const own = !session.may('describe', CLUSTER) && { users: session.users };
   const query = { ...AMQP_CLIENTS, ...own, countsChannels: true, inDetail: true, offset, limit };

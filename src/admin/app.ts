@@ -7,7 +7,7 @@ import { ApiError, toApiError } from './errors.ts';
 import { Lazy } from './lazy.ts';
 import { openApiDocument } from './openapi.ts';
 import { servePortal } from './portal.ts';
-import { ROUTES } from './routes/index.ts';
+import * as routes from './routes/index.ts';
 
 export async function createApp(core: Core): Promise<FastifyInstance> {
   const { version, logger } = core.broker.host;
@@ -20,7 +20,7 @@ export async function createApp(core: Core): Promise<FastifyInstance> {
   });
 
   const api = new Api(app, core);
-  for (const addRoutes of ROUTES) addRoutes(api);
+  for (const addRoutes of Object.values(routes)) addRoutes(api);
   api.get('/openapi.json', { summary: 'Describe this API', access: 'public' }, async () =>
     openApiDocument(api.operations, version),
   );

@@ -1,5 +1,6 @@
 /** The check behind `/health/in-sync`: whether this node's replicas have caught up with their leaders. */
 import type { ClusterStatus } from '../requests/calls/cluster.ts';
+import { coalesced } from './monitoring/reused.ts';
 
 type Status = Pick<ClusterStatus, 'node' | 'groups'>;
 
@@ -9,11 +10,11 @@ type Status = Pick<ClusterStatus, 'node' | 'groups'>;
  */
 export class InSyncCheck {
   readonly #describe: () => Promise<Status>;
-  #describing: Promise<Status> | null = null;
+
   #hasCaughtUp = false;
 
   constructor(describe: () => Promise<Status>) {
-    this.#describe = describe;
+    this.#describe = coalesced(describe);
   }
 
   /**
@@ -23,10 +24,7 @@ export class InSyncCheck {
    */
   async whyNot(once: boolean): Promise<string | null> {
     if (once && this.#hasCaughtUp) return null;
-    this.#describing ??= this.#describe().finally(() => {
-      this.#describing = null;
-    });
-    const { node, groups } = await this.#describing;
+    const { node, groups } = await this.#describe();
     let behind = 0;
     let leaderless = 0;
     for (const { leader, members, inSync, rebuilding, partitions } of groups) {

@@ -1,11 +1,11 @@
 /** Tells which messages go when an app is deleted with its data. */
+import { chunks } from '../../base/collections.ts';
 import type { Client } from '../../client/client.ts';
 import { appNameOf } from '../../model/budgets/app.ts';
 import { type Dependent, droppedFor, foldDependents, sumOfImpacts } from '../../model/operations/dependents.ts';
 import type { Impact } from '../../model/operations/impact.ts';
 import { PREVIEWED_TOPICS_MAX } from '../../requests/calls/dependents.ts';
 import { type Broker, mapConcurrently } from '../broker.ts';
-import { chunks } from '../rabbitmq/management.ts';
 
 /** @param topics those of the app, and that of its virtual host. */
 export async function deletionImpact(broker: Broker, app: string, topics: readonly string[]): Promise<Impact> {

@@ -1,5 +1,6 @@
 /** Deletes what an app has stored. Every step can be repeated. */
 
+import { chunks } from '../../base/collections.ts';
 import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { AclRule } from '../../model/access/access.ts';
@@ -8,7 +9,7 @@ import { appNameOf } from '../../model/budgets/app.ts';
 import { protectedQueue, protectedTopic } from '../../model/operations/protection.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently } from '../broker.ts';
-import { chunks, Management } from '../rabbitmq/management.ts';
+import { Management } from '../rabbitmq/management.ts';
 import { removeVhost } from '../rabbitmq/routes/vhosts.ts';
 import { checkVhostUnprotected } from '../rabbitmq/vhosts.ts';
 import { deleteSubjectsOf } from '../schemas/app-subjects.ts';

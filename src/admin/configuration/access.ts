@@ -2,6 +2,7 @@
 
 import { pbkdf2 } from 'node:crypto';
 import { promisify } from 'node:util';
+import { chunks } from '../../base/collections.ts';
 import { SCRAM_HASHES, scramKeys } from '../../client/network/scram-keys.ts';
 import { type Account, AUTH_NAMESPACE, documentKeys } from '../../core/access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
@@ -17,7 +18,6 @@ import { ownerOfQuota, QUOTAS_MAX, type Quota, USER_MARK } from '../../model/bud
 import { BYTE_UNITS, showBytes } from '../../model/units.ts';
 import { isAppRule } from '../apps/rules.ts';
 import { readApps } from '../apps/storage.ts';
-import { chunks } from '../rabbitmq/management.ts';
 import type { Entry } from './entry.ts';
 import { type Change, type Cluster, compact, differences, type Plan, type Section, sortedBy } from './plan.ts';
 

@@ -3,7 +3,6 @@
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
 import type { SectionName } from '../../model/metadata/state-kinds.ts';
 import type { Impact } from '../../model/operations/impact.ts';
-import { Registry } from '../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
 import { ApiError, toApiError } from '../errors.ts';
 import { quotas, rules, users } from './access.ts';
@@ -60,21 +59,13 @@ async function appsOf({ api }: Cluster, document: object, prunes: boolean): Prom
 
 async function planOf(cluster: Cluster, document: object, prunes: boolean): Promise<Plan> {
   const { broker } = cluster.api;
-  const registry = new Registry();
-  registry.apply(await broker.ask('metadata-cache/0', { type: 'readDocuments', namespace: SCHEMAS_NAMESPACE }));
-  const existing = await broker.monitor({ kind: 'topicNames' });
   // A section without a value prunes nothing. An empty list does.
   const sections = new Set(NAMES.filter((name) => (Reflect.get(document, name) ?? null) !== null));
+  const plan = new Plan(cluster, { prunes, sections, apps: await appsOf(cluster, document, prunes) });
+  plan.registry.apply(await broker.ask('metadata-cache/0', { type: 'readDocuments', namespace: SCHEMAS_NAMESPACE }));
+  for (const name of await broker.monitor({ kind: 'topicNames' })) plan.topics.add(name);
   const { definitions } = await broker.call({ call: 'queueDefinitions' });
-  const defined = new Map(definitions.map((queue) => [queue.name, queue.settings]));
-  const plan = new Plan(cluster, {
-    apps: await appsOf(cluster, document, prunes),
-    prunes,
-    sections,
-    queues: defined,
-    topics: new Set(existing),
-    registry,
-  });
+  for (const queue of definitions) plan.queues.set(queue.name, queue.settings);
   await plan.attempt(async () => {
     const fields = new Entry(document).fields(...NAMES);
     for (const name of sections) await plan.attempt(() => SECTIONS[name].plan(fields[name], plan));

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Impact } from '../../model/operations/impact.ts';
 import type { QueueSettings } from '../../model/queues/queue.ts';
 import type { Topic } from '../../model/topics/topic.ts';
-import type { Registry } from '../../schemas/registry.ts';
+import { Registry } from '../../schemas/registry.ts';
 import type { Api } from '../api.ts';
 import type { Session } from '../session.ts';
 import { type Entry, Problem } from './entry.ts';
@@ -55,28 +55,25 @@ export class Plan implements Cluster {
   readonly apps: Readonly<Record<'listed' | 'remaining' | 'all', ReadonlySet<string>>>;
   readonly problems: Problem[] = [];
   /** The topics that will exist. */
-  readonly topics: Set<string>;
+  readonly topics = new Set<string>();
   /** The topics of the file, as they will be. */
   readonly listedTopics = new Map<string, Topic>();
   /** The settings of the queues and share groups, as they will be. */
-  readonly queues: Map<string, Partial<QueueSettings>>;
+  readonly queues = new Map<string, Partial<QueueSettings>>();
   /** A copy of the registry with the planned changes. */
-  readonly registry: Registry;
+  readonly registry = new Registry();
   readonly steps: Step[] = [];
   /** These run after all other steps, because they take rights away that those may need. */
   readonly lastSteps: Step[] = [];
   /** Each adds the deletions of a section. They are called in reverse, so that nothing is deleted before its users. */
   readonly removals: (() => Promise<void> | void)[] = [];
 
-  constructor(cluster: Cluster, facts: Pick<Plan, 'prunes' | 'sections' | 'apps' | 'topics' | 'queues' | 'registry'>) {
+  constructor(cluster: Cluster, facts: Pick<Plan, 'prunes' | 'sections' | 'apps'>) {
     this.api = cluster.api;
     this.session = cluster.session;
     this.prunes = facts.prunes;
     this.sections = facts.sections;
     this.apps = facts.apps;
-    this.topics = facts.topics;
-    this.queues = facts.queues;
-    this.registry = facts.registry;
   }
 
   /** A `change` without details is left out. */

@@ -1,5 +1,6 @@
 /** Manages the contents of virtual hosts through a client, with that client's rights. */
 
+import { chunks } from '../../base/collections.ts';
 import type { Access } from '../../client/access.ts';
 import type { Client } from '../../client/client.ts';
 import type { CallOptions } from '../../client/network/call.ts';
@@ -28,10 +29,6 @@ const VISIBLE_POLL_MS = 20;
 
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, VISIBLE_POLL_MS));
 const isMissing = (error: unknown): boolean => error instanceof ManagementError && error.status === 404;
-
-export function chunks<T>(items: readonly T[], size: number): T[][] {
-  return Array.from({ length: Math.ceil(items.length / size) }, (_, at) => items.slice(at * size, (at + 1) * size));
-}
 
 export class Management {
   readonly client: Client;

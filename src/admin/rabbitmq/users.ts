@@ -2,11 +2,12 @@
  * RabbitMQ's view of users. Accounts and rules decide what a user may do. Documents keep the tags and patterns as they
  * were written, and count only while their rules exist.
  */
+import { chunks } from '../../base/collections.ts';
 import type { AclRule } from '../../model/access/access.ts';
 import type { VhostListing } from '../../model/amqp/management.ts';
 import type { UserDescription } from '../../requests/calls/access.ts';
 import { missing } from './errors.ts';
-import { chunks, type Management } from './management.ts';
+import type { Management } from './management.ts';
 import {
   clusterRule,
   denialOf,

@@ -30,7 +30,7 @@ const ACL_RULE = {
 
 const BAN = { type: oneOf(['address', 'user']), name: Type.String() };
 
-export function userRoutes(api: Api): void {
+export function accessRoutes(api: Api): void {
   api.get('/users', { summary: 'List users', access, query: PAGE }, async ({ session, query }) => {
     const [{ users }, apps] = await Promise.all([session.call({ call: 'users' }), readApps(api.broker)]);
     return page(
@@ -62,9 +62,7 @@ export function userRoutes(api: Api): void {
     async ({ session, params, run }) =>
       run.report(await (await session.client()).access().deleteUser(params.name, run.options)),
   );
-}
 
-export function rightsRoutes(api: Api): void {
   api.get('/acls', { summary: 'List ACL rules', access, query: PAGE }, async ({ session, query }) =>
     page((await session.call({ call: 'acls' })).rules, query),
   );

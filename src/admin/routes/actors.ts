@@ -64,12 +64,6 @@ const failing =
   };
 
 export function actorRoutes(api: Api): void {
-  readingRoutes(api);
-  changingRoutes(api);
-  messageRoutes(api);
-}
-
-function readingRoutes(api: Api): void {
   api.get(
     '/plugins/:name/actors',
     {
@@ -100,9 +94,7 @@ function readingRoutes(api: Api): void {
       return snapshot;
     },
   );
-}
 
-function changingRoutes(api: Api): void {
   api.patch(
     '/plugins/:name/actor',
     {
@@ -164,9 +156,7 @@ function changingRoutes(api: Api): void {
       return { ...outcome, ...run.report(outcome.impact) };
     },
   );
-}
 
-function messageRoutes(api: Api): void {
   const asks = new WaitingAsks();
   api.post(
     '/plugins/:name/actor/send',

@@ -38,9 +38,7 @@ async function find(session: Session, topic: string, { offset, ...query }: Query
     throw invalid('key', 'or messageId, since, until or offset is required');
   }
   if (partition === undefined) throw invalid('partition', 'is required with offset');
-  const { partitions } = await session.topic(topic);
-  if (partition >= partitions.length)
-    throw invalid('partition', `is ${partition}; the topic has 0 to ${partitions.length - 1}`);
+
   const { messages } = await lookUp(session, topic, {
     ...query,
     cursor: formatCursor([[partition, offset]]),
@@ -51,7 +49,8 @@ async function find(session: Session, topic: string, { offset, ...query }: Query
 
 async function trace(api: Api, session: Session, topic: string, query: Query) {
   const { messages, cursor, more } = await find(session, topic, query);
-  const tracer = await (await import('../trace/tracer.ts')).Tracer.open(api, session);
+  const { Tracer } = await import('../trace/tracer.ts');
+  const tracer = new Tracer(api, session, new Set(await api.broker.monitor({ kind: 'topicNames' })));
   const items = [];
   for (const message of messages) {
     const [replicas, recipients] = await Promise.all([tracer.replicas(message), tracer.recipients(message)]);

@@ -68,10 +68,6 @@ export class Tracer {
       (await this.#session.admin()).scheduled.list({ topic, limit: SCHEDULED_SEARCHED_MAX }).catch(nullIfRefused),
   );
 
-  static async open(api: Api, session: Session): Promise<Tracer> {
-    return new Tracer(api, session, new Set(await api.broker.monitor({ kind: 'topicNames' })));
-  }
-
   constructor(api: Api, session: Session, topicNames: ReadonlySet<string>) {
     this.#api = api;
     this.#session = session;

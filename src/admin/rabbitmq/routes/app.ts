@@ -7,27 +7,24 @@ import { toApiError } from '../../errors.ts';
 import { missing } from '../errors.ts';
 import { connectionRoutes } from './connections.ts';
 import { definitionRoutes } from './definitions.ts';
-import { bindingRoutes, exchangeRoutes } from './exchanges.ts';
+import { exchangeRoutes } from './exchanges.ts';
 import { healthRoutes } from './health.ts';
 import { nodeRoutes } from './nodes.ts';
 import { overviewRoutes } from './overview.ts';
 import { queueRoutes } from './queues.ts';
 import { Router } from './router.ts';
-import { permissionRoutes, userRoutes } from './users.ts';
-import { policyRoutes, vhostRoutes } from './vhosts.ts';
+import { userRoutes } from './users.ts';
+import { vhostRoutes } from './vhosts.ts';
 
 const ROUTES = [
   overviewRoutes,
   nodeRoutes,
   healthRoutes,
   vhostRoutes,
-  policyRoutes,
   queueRoutes,
   exchangeRoutes,
-  bindingRoutes,
   connectionRoutes,
   userRoutes,
-  permissionRoutes,
   definitionRoutes,
 ];
 

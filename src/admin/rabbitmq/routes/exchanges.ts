@@ -75,9 +75,7 @@ export function exchangeRoutes(router: Router): void {
       }),
     }),
   );
-}
 
-export function bindingRoutes(router: Router): void {
   router.get(['/bindings', '/bindings/:vhost'], 'delegated', async ({ management, query, vhosts }) => {
     const all: object[] = [];
     for (const vhost of await vhosts())

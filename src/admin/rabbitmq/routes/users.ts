@@ -72,9 +72,7 @@ export function userRoutes(router: Router): void {
     const users = await Users.load(management);
     for (const name of body.words('users')) if (users.find(name)) await users.delete(name);
   });
-}
 
-export function permissionRoutes(router: Router): void {
   const lists = ['/permissions', '/users/:user/permissions', '/vhosts/:vhost/permissions'];
   router.get(lists, 'admin', async ({ management, query, params }) => {
     const { user, vhost } = params as Partial<Permission>;

@@ -71,9 +71,7 @@ export function vhostRoutes(router: Router): void {
   router.delete('/vhosts/:name', 'admin', ({ management, broker, session, params: { name } }) =>
     removeVhost(broker, session, management, name),
   );
-}
 
-export function policyRoutes(router: Router): void {
   for (const [base, operator] of [
     ['/policies', false],
     ['/operator-policies', true],
