@@ -9,13 +9,13 @@ import type { RestoreStep } from '../../src/core/catalog/restore.ts';
 import type { ScramMechanism } from '../../src/model/access/access.ts';
 import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { fault } from '../../src/model/faults.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { BATCH_BYTES_MAX, KIB } from '../../src/model/limits.ts';
 import type { DocumentWrite } from '../../src/model/metadata/documents.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts';
 import type { Mirror, MirrorSecrets } from '../../src/model/mirror/documents.ts';
-import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
+import { MIRROR_DOCUMENTS, type StoredLink } from '../../src/model/mirror/link.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import { type CatalogResponse, catalogAddress } from '../catalog/contract.ts';
 import { BrokerClient } from '../delivery/broker-client.ts';
@@ -237,6 +237,10 @@ export class MirrorHost {
 
   *changeTopic(step: MirrorStep): Task<Topic> {
     return (yield* this.#askCatalog<'changed'>({ type: 'mirror', step })).topic;
+  }
+
+  setLink(mirror: string, topic: TopicId, link: StoredLink | null): Task<Topic> {
+    return this.changeTopic({ action: 'link', topic, mirror, link });
   }
 
   *changeRestore(step: RestoreStep): Task {

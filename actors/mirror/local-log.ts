@@ -3,7 +3,7 @@
 import { type Anchor, lastAnchorIn, toCopyable, withoutRecords } from '../../src/core/mirror/batches.ts';
 import { fault } from '../../src/model/faults.ts';
 import type { Offset, PartitionId } from '../../src/model/ids.ts';
-import { readBaseOffset } from '../../src/records/batch.ts';
+import { batchesIn, readBaseOffset } from '../../src/records/batch.ts';
 import type { BatchRange } from '../../src/records/batch-range.ts';
 import { committedIn } from '../../src/records/committed-batches.ts';
 import type { Task } from '../messaging/task.ts';
@@ -71,6 +71,12 @@ export function* lastAnchorOf(
     offset = readBaseOffset(bytes) - 1;
   }
   return { begin, end, anchor };
+}
+
+export function leadingBatches(bytes: Uint8Array, isWanted: (batch: Uint8Array) => boolean): Uint8Array {
+  let length = 0;
+  for (const batch of batchesIn(bytes)) if (isWanted(batch)) length += batch.length;
+  return bytes.subarray(0, length);
 }
 
 /** A partition may take part of a range at a time. What it already has is skipped. */

@@ -8,7 +8,7 @@
 import type { Actor, ActorFactory, Address, Context, Message } from '../../runtime/actor.ts';
 import type { Principal } from '../../src/model/access/principal.ts';
 import type { EmitMetric } from '../../src/model/activity/metrics.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { fault } from '../../src/model/faults.ts';
 import { mirrorNamed, mirrorsOf } from '../../src/model/mirror/documents.ts';
 import type { MirrorPreview, MirrorResults, MirrorStatus } from '../../src/model/mirror/reports.ts';
 import {
@@ -17,7 +17,7 @@ import {
   type MirrorOptions,
   parseMirrorOptions,
 } from '../../src/model/mirror/spec.ts';
-import { NO_IMPACT } from '../../src/model/operations/impact.ts';
+import { NO_IMPACT, noting } from '../../src/model/operations/impact.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { runTask, type Task } from '../messaging/task.ts';
 import { type CheckResponse, MIRRORS_HOME, type MirrorsRequest, type MirrorsResponse } from './contract.ts';
@@ -66,25 +66,28 @@ class Mirrors implements Actor {
     const message = received as MirrorsRequest;
     if (message.type === 'fetchProblems')
       this.#syncs.get(message.mirror)?.noteFetchProblems(`${from.node} ${from.name}`, message.problems);
-    else if (message.type === 'checkSource') this.#checkSource(message, from);
-    else if (message.type === 'mirror') this.#respond(from, message.request, this.#serve(message.ask, message.runAs));
-    else if (message.type === 'restore') this.#respond(from, message.request, this.#restore(message));
+    else if (message.type === 'checkSource' || message.type === 'mirror' || message.type === 'restore')
+      runTask(attempt(this.#answer(message)), (outcome) => {
+        const { request } = message;
+        const response = outcome instanceof MirrorError ? { type: 'refused', request, fault: outcome.fault } : outcome;
+        this.#host.context.reply(from, response);
+      });
     else this.#host.receive(received);
   }
 
-  #respond(to: Address, request: number, task: Task<ReplyOf<'mirror'>>): void {
-    runTask(attempt(task), (reply) => {
-      const response: MirrorsResponse =
-        reply instanceof MirrorError
-          ? { type: 'refused', request, fault: reply.fault }
-          : { type: 'mirrored', request, reply };
-      this.#host.context.reply(to, response);
-    });
-  }
-
-  *#restore({ backup, step }: MirrorsRequest & { type: 'restore' }): Task<ReplyOf<'mirror'>> {
+  *#answer(message: Extract<MirrorsRequest, { request: number }>): Task<MirrorsResponse | CheckResponse> {
+    const { request } = message;
+    if (message.type === 'checkSource') {
+      const sync = this.#syncs.get(message.mirror);
+      if (sync === undefined) throw new MirrorError(fault('UNAVAILABLE', 'no node manages the mirror at the moment'));
+      yield* sync.timeline.confirm(this.#host.context.monotonic() - message.ageMs);
+      return { type: 'sourceChecked', request };
+    }
+    if (message.type === 'mirror')
+      return { type: 'mirrored', request, reply: yield* this.#serve(message.ask, message.runAs) };
     yield* this.#awaitLeadership();
-    return yield* this.#runs.start(() => this.#restores.run(backup, step));
+    const reply = yield* this.#runs.start(() => this.#restores.run(message.backup, message.step));
+    return { type: 'mirrored', request, reply };
   }
 
   *#awaitLeadership(): Task {
@@ -92,22 +95,6 @@ class Mirrors implements Actor {
     for (let waits = 0; !host.isLoaded && waits < LOAD_WAITS_MAX; waits++) yield* host.sleep(LOAD_WAIT_MS);
     if (!host.isLoaded || !host.metadata.leads(MIRRORS_HOME))
       throw new MirrorError(fault('UNAVAILABLE', 'no node manages the mirrors at the moment'));
-  }
-
-  #checkSource({ request, mirror, ageMs }: MirrorsRequest & { type: 'checkSource' }, from: Address): void {
-    const { context } = this.#host;
-    const sync = this.#syncs.get(mirror);
-    const respond = (refused: Fault | null): void => {
-      const response: CheckResponse = refused
-        ? { type: 'refused', request, fault: refused }
-        : { type: 'sourceChecked', request };
-      context.reply(from, response);
-    };
-    if (sync === undefined) respond(fault('UNAVAILABLE', 'no node manages the mirror at the moment'));
-    else
-      runTask(attempt(sync.timeline.confirm(context.monotonic() - ageMs)), (failure) =>
-        respond(failure instanceof MirrorError ? failure.fault : null),
-      );
   }
 
   afterTurn(): void {
@@ -231,10 +218,8 @@ class Mirrors implements Actor {
     const host = this.#host;
     const begun = spec.discard ? mirrorNamed(host.metadata.documents, name) : undefined;
     if (begun && host.topicsOf(begun).some(({ mirror }) => mirror?.state === 'reversing')) {
-      const notes = [
-        `It continues although ${this.#syncOf(name).reversal.refusedLosses?.message ?? 'it may destroy messages'}.`,
-      ];
-      const impact = { ...NO_IMPACT, notes };
+      const losses = this.#syncOf(name).reversal.refusedLosses?.message ?? 'it may destroy messages';
+      const impact = noting(`It continues although ${losses}.`);
       if (dryRun) return { impact };
       const { skipSchemas: _, ...change } = spec;
       yield* alterMirror(host, run, { ...begun, runAs: runAs ?? begun.runAs }, change);

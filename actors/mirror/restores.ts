@@ -9,7 +9,6 @@
  */
 
 import { groupBy } from '../../src/base/collections.ts';
-import { coordinatorOf } from '../../src/core/group/hash.ts';
 import { groupOfPlugin } from '../../src/model/components/components.ts';
 import { groupRefusal } from '../../src/model/components/ownership.ts';
 import { pluginOfGroup } from '../../src/model/components/plugins.ts';
@@ -32,12 +31,19 @@ import type { Task } from '../messaging/task.ts';
 import { freshUuid } from '../uuid.ts';
 import { type ConsumersStep, MIRRORS_HOME } from './contract.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from './host.ts';
-import { askCoordinator } from './manager/groups.ts';
+import { askGroup, commit } from './manager/groups.ts';
 import { Entries } from './state/entries.ts';
 import { isNamed, Plan } from './state/plan.ts';
 import { Side } from './state/side.ts';
 import { Survey, type Unit } from './state/survey.ts';
-import { abandonAdoption, markInUse, storeAdoption, suspendLogs, writeMerged } from './state/suspension.ts';
+import {
+  abandonAdoption,
+  beginAdoption,
+  markInUse,
+  storeAdoption,
+  suspendLogs,
+  writeMerged,
+} from './state/suspension.ts';
 import { Turns } from './turns.ts';
 
 const RETRY_MS = 500;
@@ -105,10 +111,10 @@ export class Restores {
       throw refusal(`group ${group} is not that of a plugin or connector`, 'Move it with "callboard group reset".');
     const running = groupRefusal(host.metadata.documents, group, 'INVALID_REQUEST');
     if (running !== null) throw new MirrorError(running);
-    const reply = yield* attempt(askCoordinator(host, coordinatorOf(group), { call: 'inspectGroup', group }));
+    const reply = yield* attempt(askGroup(host, { call: 'inspectGroup', group }));
     if (reply instanceof MirrorError) {
       if (reply.fault.code !== 'UNKNOWN_GROUP') throw reply;
-    } else if (reply.call === 'inspectGroup' && reply.report.members.length > 0)
+    } else if (reply.report.members.length > 0)
       throw new MirrorError(fault('GROUP_NOT_EMPTY', `group ${group} has members, so a restore cannot move it`));
   }
 
@@ -123,17 +129,13 @@ export class Restores {
     // A Kafka client would wait for the old leader epoch of an offset.
     const offsets = all.flatMap((one) => (one.offset >= 0 ? { ...one, leaderEpoch: -1 } : []));
     const places = all.filter(({ offset }) => offset < 0);
-    const commit = { call: 'commitOffsets', group, member: '', generation: -1, offsets, mirror: link.id } as const;
-    const asks = [
-      ...(offsets.length > 0 ? [commit] : []),
-      ...(places.length > 0 ? [{ call: 'dropOffsets', group, places } as const] : []),
-    ];
-    for (const ask of asks) {
-      const reply = yield* askCoordinator(host, coordinatorOf(group), ask);
-      const parts = reply.call === 'commitOffsets' || reply.call === 'dropOffsets' ? reply.parts : [];
-      const failure = parts.find((part) => part.fault !== undefined)?.fault;
-      if (failure) throw new MirrorError({ ...failure, message: `group ${group}: ${failure.message}` });
+    const faults = offsets.length > 0 ? yield* commit(host, group, offsets, { mirror: link.id }) : [];
+    if (faults.length === 0 && places.length > 0) {
+      const { parts } = yield* askGroup(host, { call: 'dropOffsets', group, places });
+      faults.push(...parts.flatMap((part) => part.fault ?? []));
     }
+    const [failure] = faults;
+    if (failure) throw new MirrorError({ ...failure, message: `group ${group}: ${failure.message}` });
   }
 
   *#adopt(backup: string, state: RestoredState): Task<string[]> {
@@ -173,10 +175,9 @@ export class Restores {
     const units = [...theirs.units.values()].filter(selector(state));
     if (state.isForeign && units.length > 0 && !theirs.fitsMemory)
       throw refusal("the backup's queues and delayed messages may not fit in this cluster's memory", WITHOUT_CONSUMERS);
-    const token = freshUuid(host.context.random);
+
     const logs = [...new Set(units.flatMap((unit) => [...unit.logs]))];
-    let adoption: Adoption = { mirror, topics: [], restored: state.topics, logs, token, ends: [], isInstalled: false };
-    yield* storeAdoption(host, undefined, adoption);
+    let adoption = yield* beginAdoption(host, { mirror, topics: [], restored: state.topics, logs });
     // The queues that are replaced may be in further logs.
     for (;;) {
       adoption = yield* suspendLogs(host, adoption);

@@ -47,9 +47,10 @@ export class Goals {
   ) {
     this.#host = host;
     this.#lags = lags;
-    for (const { name, partitions, mirror, origin } of copies) {
+    for (const topic of copies) {
+      const { name, partitions, origin } = topic;
       const found = described.get(name);
-      if (found === undefined || !isSameTopic(found.id, mirror?.sourceTopic ?? '')) {
+      if (found === undefined || !isSameTopic(found.id, topic)) {
         this.gone.add(name);
         continue;
       }

@@ -5,9 +5,10 @@
  * Other records at copied offsets are proof, and hold the mirror at once. A shorter log or an earlier version is also what
  * a deposed leader would show, so with several brokers it counts only if it lasts, and all of them name the same leaders.
  */
+import { chunks } from '../../../src/base/collections.ts';
 import { hasDiverged, toCopyable } from '../../../src/core/mirror/batches.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { holdOf, type Mirror, mirrorKeys, readMirrorDocument } from '../../../src/model/mirror/documents.ts';
+import { holdOf, type Mirror, mirrorKeys, stopOf } from '../../../src/model/mirror/documents.ts';
 import type { TopicFacts } from '../../../src/model/mirror/state.ts';
 import { mayHaveGaps } from '../../../src/model/topics/erasure.ts';
 import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
@@ -134,15 +135,14 @@ export class Timeline {
 
   *#ofTopics(source: Source, described: ReadonlyMap<string, SourceTopic>): Task<Evidence[]> {
     const host = this.#host;
-    const topics = this.#owner.copying.filter(({ name, mirror }) => {
-      const found = described.get(name);
-      return found?.error === null && isSameTopic(found.id, mirror?.sourceTopic ?? '');
+    const topics = this.#owner.copying.filter((topic) => {
+      const found = described.get(topic.name);
+      return found?.error === null && isSameTopic(found.id, topic);
     });
     const facts = new Map<string, TopicFacts>();
-    for (let at = 0; at < topics.length; at += NAMES_PER_REQUEST) {
-      const names = topics.slice(at, at + NAMES_PER_REQUEST).map(({ name }) => name);
-      for (const one of (yield* topicFacts(source, names)) ?? []) facts.set(one.name, one);
-    }
+    const names = topics.map(({ name }) => name);
+    for (const some of chunks(names, NAMES_PER_REQUEST))
+      for (const one of (yield* topicFacts(source, some)) ?? []) facts.set(one.name, one);
     const reverted = topics.filter(
       ({ name, origin }) => (facts.get(name)?.version ?? Number.POSITIVE_INFINITY) < (origin?.version ?? 0),
     );
@@ -171,8 +171,7 @@ export class Timeline {
 
   *#witness(topic: Topic, place: SourcePartition): Task<Witness | null> {
     const host = this.#host;
-    const stop = mirrorKeys.stop(this.#owner.mirror.id, topic.id, place.partition);
-    if (readMirrorDocument(host.metadata.documents, stop) !== undefined) return null;
+    if (stopOf(host.metadata.documents, this.#owner.mirror.id, topic.id, place.partition)) return null;
     const log = topic.partitions[place.partition] as PartitionId;
     const { begin, end } = yield* measure(host, log);
     if (end === 0) return null;

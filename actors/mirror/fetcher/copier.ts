@@ -4,7 +4,7 @@
  */
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { KIB, MIB } from '../../../src/model/limits.ts';
-import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
+import { type Mirror, stopOf } from '../../../src/model/mirror/documents.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MIRRORS_HOME, mirrorsAddress } from '../contract.ts';
@@ -68,7 +68,7 @@ export class Copier {
       total += topic.partitions.length;
       for (const [index, log] of topic.partitions.entries()) {
         if (log % context.shards !== context.shard || !metadata.leads(log)) continue;
-        const stop = readMirrorDocument<Stop>(metadata.documents, mirrorKeys.stop(this.mirror.id, topic.id, index));
+        const stop = stopOf(metadata.documents, this.mirror.id, topic.id, index);
         if (stop !== undefined && stop.cause !== 'skip') continue;
         const epoch = metadata.cluster.placementOf(log)?.epoch;
         const known = this.#epochs.get(log) === epoch ? this.#copies.get(log) : undefined;
@@ -133,8 +133,7 @@ export class Copier {
       if (topics instanceof MirrorError) copy.fail('source', topics.message);
       else if (found === undefined || topicPartition === undefined)
         copy.fail('source', `the source does not have the partition${found?.error ? ` (${found.error})` : ''}`);
-      else if (!isSameTopic(found.id, copy.topic.mirror?.sourceTopic ?? ''))
-        copy.fail('source', 'the source has another topic of this name');
+      else if (!isSameTopic(found.id, copy.topic)) copy.fail('source', 'the source has another topic of this name');
       else if (topicPartition.leader < 0) copy.fail('source', 'the partition has no leader at the source');
       else copy.place = topicPartition;
     }

@@ -1,4 +1,5 @@
 /** Reads the source's topic configs, committed offsets and ACL rules, and translates them. */
+import { chunks } from '../../../src/base/collections.ts';
 import type { SourceRule } from '../../../src/core/access/mirrored-rules.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import { LINK_CONFIG } from '../../../src/model/mirror/link.ts';
@@ -45,6 +46,7 @@ export interface SourceOffset {
 }
 
 const CONFIGS_PER_REQUEST = 200;
+const ALL_CONFIGS = { resourceType: resourceTypes.topic, configurationKeys: null };
 const ANY = 1;
 
 /** The id under which Kafka clients, and so the mirrors of other clusters, know a local topic. */
@@ -53,15 +55,11 @@ export const kafkaIdOf = (cluster: string, topic: TopicId): string => new TopicI
 /** A topic that cannot be described gets the name of the error. */
 export function* sourceSettings(source: Source, names: readonly string[]): Task<Map<string, SourceSettings | string>> {
   const found = new Map<string, SourceSettings | string>();
-  for (let at = 0; at < names.length; at += CONFIGS_PER_REQUEST) {
-    const resources = names
-      .slice(at, at + CONFIGS_PER_REQUEST)
-      .map((resourceName) => ({ resourceType: resourceTypes.topic, resourceName, configurationKeys: null }));
-    const { results } = yield* (yield* source.connection()).call(describeConfigs, {
-      resources,
-      includeSynonyms: false,
-    });
-    const all = yield* topicFacts(source, names.slice(at, at + CONFIGS_PER_REQUEST));
+  for (const some of chunks(names, CONFIGS_PER_REQUEST)) {
+    const resources = some.map((resourceName) => ({ ...ALL_CONFIGS, resourceName }));
+    const connection = yield* source.connection();
+    const { results } = yield* connection.call(describeConfigs, { resources, includeSynonyms: false });
+    const all = yield* topicFacts(source, some);
     const byName = new Map(all?.map((facts) => [facts.name, facts]));
     for (const { resourceName, errorCode, configs } of results) {
       const facts = byName.get(resourceName);

@@ -3,6 +3,7 @@
 import { groupBy } from '../../../src/base/collections.ts';
 import { parseHostPort } from '../../../src/base/host-port.ts';
 import type { Mirror, MirrorSecrets } from '../../../src/model/mirror/documents.ts';
+import type { Topic } from '../../../src/model/topics/topic.ts';
 import { fetch } from '../../../src/protocols/kafka/calls/fetch.ts';
 import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { metadata } from '../../../src/protocols/kafka/calls/metadata.ts';
@@ -10,6 +11,7 @@ import { NO_UUID } from '../../../src/protocols/kafka/codec/reader.ts';
 import { errors } from '../../../src/protocols/kafka/faults.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, sourceError } from '../host.ts';
+import { NO_BYTES } from '../local-log.ts';
 import { type Endpoint, errorName, KafkaConnection } from './connection.ts';
 import { logIn } from './login.ts';
 
@@ -69,11 +71,12 @@ const [READ_UNCOMMITTED, READ_COMMITTED] = [0, 1];
 const FETCH_BY_ID = 13;
 const TIMESTAMPS = { begin: -2, end: -1 };
 const ANY_BROKER = -1;
-const NO_BYTES = new Uint8Array(0);
 
 export const isOutOfRange = ({ error }: Fetched): boolean => error === errorName(errors.OFFSET_OUT_OF_RANGE);
 
-export const isSameTopic = (id: string, other: string): boolean => id === other || id === NO_UUID || other === NO_UUID;
+/** Whether the source's topic of this id is the one that was copied. */
+export const isSameTopic = (id: string, { mirror }: Topic): boolean =>
+  id === (mirror?.sourceTopic ?? '') || id === NO_UUID || mirror?.sourceTopic === NO_UUID;
 
 export class Source {
   /** As of the last {@link topics}. */

@@ -61,7 +61,7 @@ export function* aclDifferences(host: MirrorHost, source: Source, mirror: Mirror
 }
 
 /** Returns notes on the rules that have no equivalent here. */
-export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Task<string[]> {
+export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Task<{ notes: string[] }> {
   const { added, removed, notes } = yield* changesOf(host, source, mirror);
   const prefix = mirrorKeys.rule(mirror.id);
   // A rule is marked before it is added and after it is removed, so that a crash leaves none that the mirror has forgotten.
@@ -72,7 +72,7 @@ export function* syncAcls(host: MirrorHost, source: Source, mirror: Mirror): Tas
   yield* host.write(removed.map((key) => ({ key: prefix + key, json: null })));
   if (added.length + removed.length > 0)
     host.context.log.info({ mirror: mirror.name, added: added.length, removed: removed.length }, 'copied ACL rules');
-  return notes;
+  return { notes };
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Creates, changes and deletes mirrors. A definition is stored only after the source has accepted it. */
 
 import { formatHostPort } from '../../../src/base/host-port.ts';
+import { someOf } from '../../../src/base/text.ts';
 import { fault } from '../../../src/model/faults.ts';
 import { type DocumentWrite, ERASE_HISTORY } from '../../../src/model/metadata/documents.ts';
 import {
@@ -29,7 +30,7 @@ import type { Run } from './runs.ts';
 import { planTopics, type TopicPlan } from './topics.ts';
 
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\]):/;
-const NAMES_SHOWN = 5;
+const REASONS_SHOWN = 5;
 const LOSSES_SHOWN = 20;
 
 interface Contact {
@@ -48,9 +49,6 @@ interface Validated {
   /** The first mirror copied this cluster's ACL rules. */
   readonly hadRules: boolean;
 }
-
-export const some = (names: readonly string[], shown = NAMES_SHOWN): string =>
-  names.slice(0, shown).join(', ') + (names.length > shown ? ` and ${names.length - shown} more` : '');
 
 export function* contact(
   host: MirrorHost,
@@ -99,7 +97,7 @@ function* validated(
   try {
     if (source.cluster === host.cluster)
       throw refusal(
-        `${some(draft.from)} is this cluster`,
+        `${someOf(draft.from)} is this cluster`,
         'A mirror copies another cluster; check --from and --server.',
       );
     const decidesSchemas = skipSchemas || secrets.schemas !== undefined;
@@ -148,9 +146,9 @@ function* checkTopics(
   if (problems.length > 0) {
     const reasons = [...new Set(problems.map(({ message }) => message))].map((reason) => {
       const names = problems.flatMap(({ topic, message }) => (message === reason && topic) || []);
-      return names.length > 0 ? `topic ${some(names)}: ${reason}` : reason;
+      return names.length > 0 ? `topic ${someOf(names)}: ${reason}` : reason;
     });
-    const message = reasons.slice(0, NAMES_SHOWN).join('; ');
+    const message = reasons.slice(0, REASONS_SHOWN).join('; ');
     const isConflict = problems.every(({ cause }) => cause === 'conflict');
     const remedy = isConflict ? 'delete them here' : "check the login's rights at the source";
     const hint = `Nothing was changed. Leave such topics out with --exclude, or ${remedy}.`;
@@ -177,7 +175,7 @@ export function* checkLosses(host: MirrorHost, { discard }: Mirror, replaced: re
   const losses = discard ? [] : yield* lossesOf(host, replaced);
   if (losses.length > 0)
     throw refusal(
-      `the reverse would destroy what the promoted side never got: ${some(losses, LOSSES_SHOWN)}`,
+      `the reverse would destroy what the promoted side never got: ${someOf(losses, LOSSES_SHOWN)}`,
       'Send what still matters to the promoted side; "callboard scheduled list" shows delayed messages. Then reverse with --discard.',
     );
 }
@@ -286,14 +284,14 @@ export function checkDeletion(host: MirrorHost, mirror: Mirror, options: MirrorO
   const names = unpromotedOf(host, mirror).flatMap((topic) => (topic.mirror?.state === 'aside' ? [] : topic.name));
   if (names.length > 0 && options.topics === undefined)
     throw refusal(
-      `the mirror ${mirror.name} has topics that are not promoted: ${some(names)}`,
+      `the mirror ${mirror.name} has topics that are not promoted: ${someOf(names)}`,
       'Promote them first, or add --keep-topics to make them writable as they are, or --delete-topics.',
     );
   const guarded =
     options.topics === 'delete' ? names.filter((name) => host.metadata.topic(name)?.settings.protected) : [];
   if (guarded.length > 0)
     throw refusal(
-      `the mirror ${mirror.name} has protected topics: ${some(guarded)}`,
+      `the mirror ${mirror.name} has protected topics: ${someOf(guarded)}`,
       'Pause the mirror, and run "callboard topic alter NAME --set protected=false" first.',
     );
   return names;
@@ -323,12 +321,7 @@ export function* deleteMirror(
   yield* host.map(topics, ({ id: topic, mirror: link }) => {
     const isCopy = link?.state === 'copying';
     if (isCopy && options.topics === 'delete') return host.changeTopic({ action: 'remove', topic, mirror: mirror.id });
-    return host.changeTopic({
-      action: 'link',
-      topic,
-      mirror: mirror.id,
-      link: isCopy ? { ...link, state: 'promoted' } : null,
-    });
+    return host.setLink(mirror.id, topic, isCopy ? { ...link, state: 'promoted' } : null);
   });
   yield* state.remove();
   yield* keepSelection(host, mirror);

@@ -1,5 +1,6 @@
 /** Reads the committed offsets of the source's groups, stores them here, and removes those that it has deleted. */
 
+import { chunks } from '../../../src/base/collections.ts';
 import { quoteShort } from '../../../src/base/text.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import type { KafkaCommit } from '../../../src/model/groups/group.ts';
@@ -28,7 +29,8 @@ export interface GroupSync {
   readonly copiesQueues: boolean;
 }
 
-const OFFSETS_PER_COMMIT = 500;
+export const OFFSETS_PER_COMMIT = 500;
+export const COORDINATORS = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
 
 export interface LocalOffset {
   readonly offset: number;
@@ -63,13 +65,13 @@ export function* readGroups({ host, source, mirror, topics, isFinal, copiesQueue
   return { groups, notes, failures };
 }
 
+export function* mirroredAt(host: MirrorHost, coordinator: number, mirror: string) {
+  return (yield* askCoordinator(host, coordinator, { call: 'groups', mirror })).mirrored ?? [];
+}
+
 /** The selected groups that have only copied offsets in the mirror's topics, each with their number. */
 export function* mirroredGroups({ host, mirror }: GroupSync): Task<Map<string, number>> {
-  const coordinators = Array.from({ length: GROUP_PARTITIONS }, (_, index) => index + 1);
-  const replies = yield* host.map(coordinators, (one) =>
-    askCoordinator(host, one, { call: 'groups', mirror: mirror.id }),
-  );
-  const all = replies.flatMap((reply) => (reply.call === 'groups' && reply.mirrored) || []);
+  const all = (yield* host.map(COORDINATORS, (one) => mirroredAt(host, one, mirror.id))).flat();
   return new Map(all.filter(([name, count]) => count > 0 && matchesAny(mirror.groups ?? ['*'], name)));
 }
 
@@ -87,9 +89,9 @@ function sourceNameOf({ metadata }: MirrorHost, id: TopicId): string {
 
 /** A group's offsets in the topics, by `TOPIC PARTITION`. */
 export function* localOffsets({ host, topics }: GroupSync, group: string): Task<Map<string, LocalOffset>> {
-  const reply = yield* askCoordinator(host, coordinatorOf(group), { call: 'committed', group });
+  const reply = yield* askGroup(host, { call: 'committed', group });
   const offsets = new Map<string, LocalOffset>();
-  for (const part of reply.call === 'committed' ? reply.parts : []) {
+  for (const part of reply.parts) {
     const name = sourceNameOf(host, part.topic);
     if (topics.get(name)?.id === part.topic && part.offset >= 0) offsets.set(`${name} ${part.partition}`, part);
   }
@@ -120,8 +122,9 @@ export function* storeOffsets(
     ];
   });
   let reason: string | null = null;
-  for (let at = 0; at < offsets.length; at += OFFSETS_PER_COMMIT) {
-    const faults = yield* commit(sync, group, offsets.slice(at, at + OFFSETS_PER_COMMIT));
+  for (const some of chunks(offsets, OFFSETS_PER_COMMIT)) {
+    const outcome = yield* attempt(commit(sync.host, group, some, { mirror: sync.mirror.id }));
+    const faults = outcome instanceof MirrorError ? [outcome.fault] : outcome;
     const failure = faults.find(
       ({ code }) => code !== 'VERSION_CONFLICT' && (sync.isFinal || code !== 'GROUP_NOT_EMPTY'),
     );
@@ -133,11 +136,10 @@ export function* storeOffsets(
   return { count: offsets.length, reason };
 }
 
-function* commit({ host, mirror }: GroupSync, group: string, offsets: KafkaCommit['offsets']) {
-  const ask = { call: 'commitOffsets', group, member: '', generation: -1, offsets, mirror: mirror.id } as const;
-  const reply = yield* attempt(askCoordinator(host, coordinatorOf(group), ask));
-  if (reply instanceof MirrorError) return [reply.fault];
-  return reply.call === 'commitOffsets' ? reply.parts.flatMap((part) => part.fault ?? []) : [];
+/** Returns the faults of the offsets that were not stored. Without a mirror, they count as a local client's. */
+export function* commit(host: MirrorHost, group: string, offsets: KafkaCommit['offsets'], by: { mirror?: string }) {
+  const { parts } = yield* askGroup(host, { call: 'commitOffsets', group, member: '', generation: -1, offsets, ...by });
+  return parts.flatMap((part) => part.fault ?? []);
 }
 
 /** Asks the source again, because its lists omit a group whose coordinator is moving. */
@@ -145,8 +147,8 @@ function* dropDeleted({ host, source, mirror, topics, endOf, isFinal }: GroupSyn
   const [broker = -1] = source.brokers.keys();
   const committed = yield* offsetsOf(source, broker, group, isFinal);
   const remaining = new Set(committed.map(({ topic, partition }) => `${topic} ${partition}`));
-  const local = yield* askCoordinator(host, coordinatorOf(group), { call: 'committed', group });
-  const deleted = (local.call === 'committed' ? local.parts : []).flatMap(({ topic: topicId, partition }) => {
+  const local = yield* askGroup(host, { call: 'committed', group });
+  const deleted = local.parts.flatMap(({ topic: topicId, partition }) => {
     const topic = topics.get(host.metadata.topic(topicId)?.name ?? '');
     const log = topic?.partitions[partition];
     if (topic === undefined || log === undefined || endOf(log) === null) return [];
@@ -157,30 +159,31 @@ function* dropDeleted({ host, source, mirror, topics, endOf, isFinal }: GroupSyn
   const described = yield* source.topics([...new Set(deleted.map(({ topic }) => topic.name))]);
   const places = deleted.flatMap(({ topic, partition }) => {
     const found = described.get(topic.name);
-    return found?.error === null && isSameTopic(found.id, topic.mirror?.sourceTopic ?? '')
-      ? { topic: topic.id, partition }
-      : [];
+    return found?.error === null && isSameTopic(found.id, topic) ? { topic: topic.id, partition } : [];
   });
-  yield* askCoordinator(host, coordinatorOf(group), { call: 'dropOffsets', group, places, mirror: mirror.id });
+  yield* askGroup(host, { call: 'dropOffsets', group, places, mirror: mirror.id });
 }
 
 /** Whether the group has committed offsets of its own in the mirror's copies. */
 export function* hasOwnCommits(host: MirrorHost, { id: mirror }: Mirror, group: string): Task<boolean> {
-  const all = yield* askCoordinator(host, coordinatorOf(group), { call: 'committed', group });
-  const links = (all.call === 'committed' ? all.parts : []).map(({ topic }) => host.metadata.topic(topic)?.mirror);
+  const all = yield* askGroup(host, { call: 'committed', group });
+  const links = all.parts.map(({ topic }) => host.metadata.topic(topic)?.mirror);
   if (!links.some((link) => link?.id === mirror && link.state === 'copying')) return false;
-  const listed = yield* askCoordinator(host, coordinatorOf(group), { call: 'groups', mirror });
-  return listed.call === 'groups' && !listed.mirrored?.some(([name, count]) => name === group && count > 0);
+  return !(yield* mirroredAt(host, coordinatorOf(group), mirror)).some(([name, count]) => name === group && count > 0);
 }
 
-type Answered = CoordinatorResponse & { type: 'answered' };
+type Ask = CoordinatorRequest['ask'];
+type Answered<A extends Ask> = CoordinatorResponse & { type: 'answered'; reply: { call: A['call'] } };
 
-export function* askCoordinator(
+export function* askCoordinator<A extends Ask>(
   host: MirrorHost,
   coordinator: number,
-  ask: CoordinatorRequest['ask'],
-): Task<Answered['reply']> {
+  ask: A,
+): Task<Answered<A>['reply']> {
   const leader = leaderAddress(host.metadata, coordinator, coordinatorAddress);
   const call = { type: 'ask', client: 'mirror', host: '', openedAt: host.context.now(), ask } as const;
-  return (yield* host.ask<CoordinatorRequest, Answered>(leader, call)).reply;
+  return (yield* host.ask<CoordinatorRequest, Answered<A>>(leader, call)).reply;
 }
+
+export const askGroup = <A extends Ask & { group: string }>(host: MirrorHost, ask: A) =>
+  askCoordinator(host, coordinatorOf(ask.group), ask);

@@ -1,18 +1,18 @@
 /** Says what a promotion, a deletion or a reverse does to messages. */
 
+import { someOf } from '../../../src/base/text.ts';
 import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
-import type { Impact } from '../../../src/model/operations/impact.ts';
+import { dropping, type Impact, NO_IMPACT, noting } from '../../../src/model/operations/impact.ts';
 import { countText, messagesText } from '../../../src/model/operations/impact-text.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
-import { some } from './definitions.ts';
 import type { MirrorSync } from './sync.ts';
 import type { TopicPlan } from './topics.ts';
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
-const namesOf = (topics: readonly Topic[]): string => some(topics.map(({ name }) => name));
+export const namesOf = (topics: readonly Topic[]): string => someOf(topics.map(({ name }) => name));
 
 const REPEATS = 'Consumers repeat what they have finished at the source since their progress was last copied.';
 
@@ -23,7 +23,7 @@ export function promotionImpact(
   { force = false }: MirrorOptions['promote'],
   waits = false,
 ): Impact {
-  if (topics.length === 0) return { deleted: 0, effects: [], notes: [] };
+  if (topics.length === 0) return NO_IMPACT;
   const missing = sum(topics.map((topic) => topic.missing));
   const skipped = sum(topics.flatMap(({ partitions }) => partitions.map((part) => part.skipped?.offsets ?? 0)));
   const dropped = waits ? skipped : missing;
@@ -33,7 +33,7 @@ export function promotionImpact(
     ...(force ? ['Whatever the source has taken since it was last seen is dropped too.', REPEATS] : []),
   ];
   const isCounted = dropped > 0 || !diverged;
-  return { deleted: 0, effects: isCounted ? [{ kind: 'mirror', name: mirror, dropped, repeated: 0 }] : [], notes };
+  return isCounted ? dropping({ kind: 'mirror', name: mirror }, dropped, ...notes) : noting(...notes);
 }
 
 /** The offsets that each partition has. Undefined for a partition that does not respond. */
@@ -53,7 +53,7 @@ const uncounted = (count: number): string[] =>
 export function* deletionImpact(host: MirrorHost, sync: MirrorSync, options: MirrorOptions['delete']): Task<Impact> {
   const { mirror } = sync;
   const copying = sync.copying.filter((topic) => !topic.mirror?.replaces);
-  if (copying.length === 0) return { deleted: 0, effects: [], notes: [] };
+  if (copying.length === 0) return NO_IMPACT;
   if (options.topics === 'delete') {
     const ranges = (yield* host.map(copying, (topic) => rangesOf(host, topic))).flat();
     return {
@@ -67,14 +67,9 @@ export function* deletionImpact(host: MirrorHost, sync: MirrorSync, options: Mir
   }
   const lags = copying.flatMap(({ partitions }) => partitions.map((log) => sync.lags.of(log)));
   const dropped = sum(lags.map(({ end, sourceEnd }) => Math.max(0, (sourceEnd ?? 0) - (end ?? 0))));
-  return {
-    deleted: 0,
-    effects: [{ kind: 'mirror', name: mirror.name, dropped, repeated: 0 }],
-    notes: [
-      options.discard ? 'The copied queues, sessions and delayed messages are destroyed.' : REPEATS,
-      ...uncounted(lags.filter(({ sourceEnd }) => sourceEnd === null).length),
-    ],
-  };
+  const note = options.discard ? 'The copied queues, sessions and delayed messages are destroyed.' : REPEATS;
+  const unknown = lags.filter(({ sourceEnd }) => sourceEnd === null);
+  return dropping({ kind: 'mirror', name: mirror.name }, dropped, note, ...uncounted(unknown.length));
 }
 
 /** @param losses describes the messages that `discard` destroys. */
@@ -102,8 +97,8 @@ export function* reversalImpact(
           `Up to ${messagesText(setAside)} that the promoted side never got move to set-aside topics, out of their consumers' reach.`,
         ]
       : []),
-    ...(losses.length > 0 ? [`Destroys what the promoted side never got: ${some(losses)}.`] : []),
+    ...(losses.length > 0 ? [`Destroys what the promoted side never got: ${someOf(losses)}.`] : []),
     ...uncounted(tails.flat().filter((length) => length === undefined).length),
   ];
-  return { deleted: 0, effects: [], notes };
+  return noting(...notes);
 }

@@ -76,7 +76,7 @@ export class Lags {
     const startedAt = host.context.monotonic();
     const partitions = topics.flatMap((topic) => {
       const found = described?.get(topic.name);
-      const topicPartitions = found && isSameTopic(found.id, topic.mirror?.sourceTopic ?? '') ? found.partitions : [];
+      const topicPartitions = found && isSameTopic(found.id, topic) ? found.partitions : [];
       return topic.partitions.map((log, partition) => ({
         topic: topic.name,
         partition,

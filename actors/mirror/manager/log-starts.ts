@@ -3,7 +3,7 @@
  * and the state that a promotion would use may be older. So a deletion waits until those are from after it.
  */
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
+import { type Mirror, mirrorKeys, stopOf } from '../../../src/model/mirror/documents.ts';
 import { type Topic, waitsFor } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
 import type { OffsetsCopy } from '../consistency/offsets.ts';
@@ -47,10 +47,10 @@ export function* followLogStarts(
   copies: Copies,
   described: ReadonlyMap<string, SourceTopic>,
   planned: readonly Topic[] = [],
-): Task<object> {
+): Task<undefined> {
   const { mirror, lags, shortenings } = copies;
   const topics = host.topicsOf(mirror).filter((topic) => {
-    const isSame = isSameTopic(described.get(topic.name)?.id ?? '', topic.mirror?.sourceTopic ?? '');
+    const isSame = isSameTopic(described.get(topic.name)?.id ?? '', topic);
     return topic.mirror?.state === 'copying' && isSame && shortenings.isKnown(topic);
   });
   const current = topics.flatMap((topic) =>
@@ -59,7 +59,7 @@ export function* followLogStarts(
       const place = described.get(topic.name)?.partitions[index];
       if (!place || !isFresh || end === null) return [];
       const stopKey = mirrorKeys.stop(mirror.id, topic.id, index);
-      const stop = readMirrorDocument<Stop>(host.metadata.documents, stopKey)?.cause;
+      const stop = stopOf(host.metadata.documents, mirror.id, topic.id, index)?.cause;
       const follows = stop === undefined && begin < end && end <= (sourceEnd ?? 0);
       const isAsked = follows || stop === 'overtaken' || topic.shortened !== undefined;
       return isAsked ? { topic, log, place, begin, end, stop, stopKey, follows } : [];
@@ -106,5 +106,4 @@ export function* followLogStarts(
   if (resumed.length > 0) yield* host.write(resumed.map(({ stopKey }) => ({ key: stopKey, json: null })));
   const failure = starts.find((start) => typeof start === 'string');
   if (failure !== undefined) throw sourceError(`cannot read the source's start offsets: ${failure}`);
-  return {};
 }

@@ -1,7 +1,8 @@
 /** Makes mirrored topics writable. */
 
+import { someOf } from '../../../src/base/text.ts';
 import { SCHEMAS_NAMESPACE } from '../../../src/model/metadata/schemas.ts';
-import { mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
+import { mirrorKeys, readMirrorDocument, stopOf } from '../../../src/model/mirror/documents.ts';
 import type { CopiedState, MirrorPromotion, PromotedTopic, Skipped } from '../../../src/model/mirror/reports.ts';
 import { missingOffsets } from '../../../src/model/mirror/reports.ts';
 import { type MirrorOptions, matchesAny, matchesGlob } from '../../../src/model/mirror/spec.ts';
@@ -14,13 +15,13 @@ import { deferDueMessages } from '../kafka/callboard.ts';
 import { isSameTopic, Source } from '../kafka/source.ts';
 import { skipSchemaIds } from '../schemas/promotion.ts';
 import type { Plan } from '../state/plan.ts';
-import { some } from './definitions.ts';
 import { promotionImpact } from './impact.ts';
 import type { Run } from './runs.ts';
 import { isPermanent, LISTED_MAX, lastPromotionOf, problemsOf, type StoredPromotion } from './status.ts';
 import type { MirrorSync } from './sync.ts';
-import { isRetryable, retrying } from './verification.ts';
+import { retrying } from './verification.ts';
 
+type Options = MirrorOptions['promote'];
 type SourceEnds = Map<string, (number | string | undefined)[]>;
 
 /** By default, the source must have taken no record for this long, or its producers are still running. */
@@ -44,24 +45,19 @@ export function selectTopics(
   const topics = host.topicsOf(mirror).filter((topic) => topic.mirror?.state !== 'aside');
   const unmatched = patterns?.filter((pattern) => !topics.some(({ name }) => matchesGlob(pattern, name))) ?? [];
   if (unmatched.length > 0)
-    throw refusal(`the mirror ${mirror.name} has no topic ${some(unmatched)}`, 'See "callboard mirror status".');
+    throw refusal(`the mirror ${mirror.name} has no topic ${someOf(unmatched)}`, 'See "callboard mirror status".');
   const selected = topics.filter(({ name }) => patterns === undefined || matchesAny(patterns, name));
   const reversing = selected.filter((topic) => topic.mirror?.state === 'reversing').map(({ name }) => name);
   if (reversing.length > 0)
     throw refusal(
-      `the reverse of ${some(reversing)} has not finished`,
+      `the reverse of ${someOf(reversing)} has not finished`,
       'See "callboard mirror status". If the source is lost, promote all topics with --force.',
     );
   return selected.sort((one, other) => (one.name < other.name ? -1 : 1));
 }
 
 /** During a planned promotion, due messages wait at the source. They would look like a producer, and arrive twice. */
-export function* promote(
-  host: MirrorHost,
-  run: Run,
-  sync: MirrorSync,
-  options: MirrorOptions['promote'],
-): Task<MirrorPromotion> {
+export function* promote(host: MirrorHost, run: Run, sync: MirrorSync, options: Options): Task<MirrorPromotion> {
   const source = Source.of(host, sync.mirror);
   let isRunning = !options.force && sync.mirror.state === 'copying';
   function* keepDeferring(): Task {
@@ -85,7 +81,7 @@ export function* previewPromotion(
   host: MirrorHost,
   run: Run,
   sync: MirrorSync,
-  options: MirrorOptions['promote'],
+  options: Options,
 ): Task<MirrorPromotion> {
   const copying = selectTopics(host, sync, options.topics).filter(({ mirror }) => mirror?.state === 'copying');
   if (copying.length > 0) {
@@ -99,7 +95,7 @@ export function* previewPromotion(
     }
   }
   const ids = options.topics ? copying.map(({ id }) => id) : null;
-  const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids, !options.force), isRetryable) : null;
+  const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids, !options.force)) : null;
   checkPlan(plan, options.force);
   const reported = {
     ...(yield* report(host, sync, copying)),
@@ -120,12 +116,7 @@ export function* previewPromotion(
   };
 }
 
-function* switchOver(
-  host: MirrorHost,
-  run: Run,
-  sync: MirrorSync,
-  options: MirrorOptions['promote'],
-): Task<MirrorPromotion> {
+function* switchOver(host: MirrorHost, run: Run, sync: MirrorSync, options: Options): Task<MirrorPromotion> {
   const unfinished = yield* sync.finishPromotion();
   if (unfinished !== null) throw unfinished;
   const selected = (): Topic[] => selectTopics(host, sync, options.topics);
@@ -151,13 +142,13 @@ function* switchOver(
       sync.state.saved?.at ?? 0,
       sync.state.latestAt ?? 0,
     ];
-    plan = yield* retrying(host, () => sync.preview(ids, !options.force), isRetryable);
+    plan = yield* retrying(host, () => sync.preview(ids, !options.force));
     checkPlan(plan, options.force);
     if (!plan?.adopted.size || seenAt - changedAt >= idleMs) break;
     if (before !== null) used = plan.usedSince(before);
     if (before !== null && used.length === 0) break;
     for (; host.context.now() < changedAt + idleMs; yield* host.sleep(CHECK_MS))
-      run.proceed(`waiting until the source's clients have stopped using ${some(used) || 'its queues'}`);
+      run.proceed(`waiting until the source's clients have stopped using ${someOf(used) || 'its queues'}`);
     yield* catchUp(host, run, sync, options, copying);
     if (sync.state.saved?.at === changedAt) break;
   }
@@ -166,7 +157,7 @@ function* switchOver(
   const topics = copying();
   notes.push(...(sync.findings.get('groups')?.notes ?? []), ...(plan?.notes.slice(0, LISTED_MAX) ?? []));
   const sealed = topics.filter(({ name }) => attachmentOf(host.metadata.documents, 'mode', name) === '"read-only"');
-  if (sealed.length > 0) notes.push(`the mode of ${some(sealed.map(({ name }) => name))} is still read-only`);
+  if (sealed.length > 0) notes.push(`the mode of ${someOf(sealed.map(({ name }) => name))} is still read-only`);
   notes.push(...undoNotes(sync));
   if (options.force) notes.push(...forcedNotes(sync, topics));
   // The promotion removes the evidence of a divergence.
@@ -175,7 +166,7 @@ function* switchOver(
   // A promotion that finishes after a crash has no client to report to.
   yield* record(host, sync, topics, { ...(yield* report(host, sync, topics)), ...rest });
   if (hasWork && options.force) yield* skipSchemaIds(host, sync.mirror);
-  yield* retrying(host, () => sync.promote(ids, plan, !options.force), isRetryable);
+  yield* retrying(host, () => sync.promote(ids, plan, !options.force));
   if (topics.length === 0) return { topics: [], complete: true, ...rest, ...lastPromotionOf(host, sync) };
   const asking = latestEnds(host, sync, topics, options.force ? FORCED_WAIT_MS : PLANNED_WAIT_MS);
   const promotion = { ...(yield* report(host, sync, topics, asking)), ...rest };
@@ -184,16 +175,10 @@ function* switchOver(
 }
 
 /** The source may have other records than the copies at the same offsets, so their ends do not show what is missing. */
-function hasDiverged(
-  { metadata }: MirrorHost,
-  { mirror, hold, timeline }: MirrorSync,
-  topics: readonly Topic[],
-): boolean {
+function hasDiverged({ metadata }: MirrorHost, sync: MirrorSync, topics: readonly Topic[]): boolean {
+  const { mirror, hold, timeline } = sync;
   const isStopped = ({ id, partitions }: Topic): boolean =>
-    partitions.some(
-      (_, index) =>
-        readMirrorDocument<Stop>(metadata.documents, mirrorKeys.stop(mirror.id, id, index))?.cause === 'diverged',
-    );
+    partitions.some((_, index) => stopOf(metadata.documents, mirror.id, id, index)?.cause === 'diverged');
   return topics.length > 0 && ((hold !== undefined && !hold.isForeign) || timeline.isInDoubt || topics.some(isStopped));
 }
 
@@ -216,10 +201,11 @@ function forcedNotes({ offsets, state }: MirrorSync, topics: readonly Topic[]): 
   const early = topics.filter(({ id }) => oldest?.behind?.includes(id)).map(({ name }) => name);
   return [
     held.length > 0 &&
-      `the groups ${some(held.map(([name]) => name))} continue at earlier offsets, because records of ${some(lagging)} are not copied`,
-    stores.length > 0 && `the stores in ${some(stores)} may already have the effect of records that are handled again`,
+      `the groups ${someOf(held.map(([name]) => name))} continue at earlier offsets, because records of ${someOf(lagging)} are not copied`,
+    stores.length > 0 &&
+      `the stores in ${someOf(stores)} may already have the effect of records that are handled again`,
     early.length > 0 &&
-      `the copies of ${some(early)} have never caught up, so messages that the state has moved there may be missing`,
+      `the copies of ${someOf(early)} have never caught up, so messages that the state has moved there may be missing`,
   ].filter((note) => note !== false);
 }
 
@@ -265,9 +251,9 @@ function* record(
 
 export function checkPlan(plan: Plan | null, isForced = false, remedy = FORCE): void {
   if (plan?.splits.length)
-    throw refusal(`the topics cannot be promoted alone: ${some(plan.splits)}`, 'Add those topics to --topics.');
+    throw refusal(`the topics cannot be promoted alone: ${someOf(plan.splits)}`, 'Add those topics to --topics.');
   if (plan?.conflicts.length && !isForced)
-    throw refusal(`the state cannot be adopted whole: ${some(plan.conflicts)}`, remedy);
+    throw refusal(`the state cannot be adopted whole: ${someOf(plan.conflicts)}`, remedy);
 }
 
 /** @param topics limits the notes on settings to these. */
@@ -316,13 +302,7 @@ function checkProblems(host: MirrorHost, sync: MirrorSync, topics: readonly Topi
 }
 
 /** Returns once the copies have reached a source that stood still while the last group offsets were copied. */
-function* catchUp(
-  host: MirrorHost,
-  run: Run,
-  sync: MirrorSync,
-  options: MirrorOptions['promote'],
-  copying: () => Topic[],
-): Task {
+function* catchUp(host: MirrorHost, run: Run, sync: MirrorSync, options: Options, copying: () => Topic[]): Task {
   const { context } = host;
   let grewAt = 0;
   let hasFinalRound = false;
@@ -420,9 +400,9 @@ function* report(
 
 function* sourceEnds(source: Source, topics: readonly Topic[]): Task<SourceEnds> {
   const described = yield* source.topics(topics.map(({ name }) => name));
-  const topicPartitions = topics.flatMap(({ name, mirror }) => {
-    const found = described.get(name);
-    return found && isSameTopic(found.id, mirror?.sourceTopic ?? '') ? found.partitions : [];
+  const topicPartitions = topics.flatMap((topic) => {
+    const found = described.get(topic.name);
+    return found && isSameTopic(found.id, topic) ? found.partitions : [];
   });
   const offsets = yield* source.offsets(topicPartitions, 'end');
   const ends = new Map(topics.map(({ name }) => [name, [] as (number | string | undefined)[]]));

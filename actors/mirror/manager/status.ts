@@ -6,7 +6,7 @@ import {
   mirrorKeys,
   type Rehearsal,
   readMirrorDocument,
-  type Stop,
+  stopOf,
 } from '../../../src/model/mirror/documents.ts';
 import { replacementNameOf } from '../../../src/model/mirror/link.ts';
 import type {
@@ -53,7 +53,7 @@ export function problemsOf(host: MirrorHost, sync: MirrorSync): MirrorProblem[] 
   if (mirror.state === 'promoted') return [...(sync.findings.get('promotion')?.problems ?? [])];
   const stops = sync.copying.flatMap(({ id, name, partitions }) =>
     partitions.flatMap((_, partition) => {
-      const stop = readMirrorDocument<Stop>(host.metadata.documents, mirrorKeys.stop(mirror.id, id, partition));
+      const stop = stopOf(host.metadata.documents, mirror.id, id, partition);
       return stop === undefined || stop.cause === 'skip' ? [] : { ...stop, topic: name, partition };
     }),
   );

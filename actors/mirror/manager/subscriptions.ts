@@ -47,7 +47,7 @@ export function* saveSubscriptions(host: MirrorHost, mirror: Mirror, topics: rea
   yield* host.write([...keys].map((key) => ({ key, json: 'false' })));
 }
 
-export function* restoreSubscriptions(host: MirrorHost, mirror: Mirror): Task {
+export function* restoreSubscriptions(host: MirrorHost, mirror: Mirror): Task<undefined> {
   const { metadata } = host;
   const prefix = mirrorKeys.subscription(mirror.id);
   const pending = mirrorDocumentsUnder(metadata.documents, prefix).filter(({ json }) => json === 'false');

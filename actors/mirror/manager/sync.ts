@@ -8,7 +8,7 @@ import {
   type Mirror,
   mirrorKeys,
   mirrorNamed,
-  readMirrorDocument,
+  stopOf,
 } from '../../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS } from '../../../src/model/mirror/link.ts';
 import type { MirrorCause, MirrorProblem } from '../../../src/model/mirror/reports.ts';
@@ -185,12 +185,12 @@ export class MirrorSync {
   }
 
   /** Runs a step and keeps what it finds. Returns its failure, if any. */
-  *#step(name: string, cause: MirrorCause, task: Task<Partial<Findings>>): Task<MirrorError | null> {
+  *#step(name: string, cause: MirrorCause, task: Task<Partial<Findings> | undefined>): Task<MirrorError | null> {
     const source = this.#source;
     const outcome = yield* attempt(task);
     const isFailure = outcome instanceof MirrorError;
     const found = isFailure ? { problems: [{ cause, message: outcome.message }] } : outcome;
-    if (source === this.#source) this.#keep(name, found);
+    if (source === this.#source) this.#keep(name, found ?? {});
     return isFailure ? outcome : null;
   }
 
@@ -245,8 +245,8 @@ export class MirrorSync {
     const failures = [
       yield* this.#step('topics', 'source', this.#copyTopics(described)),
       yield* this.#step('starts', 'source', followLogStarts(this.#host, this.#source, this, described, planned)),
-      yield* this.#step('subscriptions', 'storage', this.#restoreSubscriptions()),
-      this.mirror.acls ? yield* this.#step('acls', 'acls', this.#copyAcls()) : null,
+      yield* this.#step('subscriptions', 'storage', restoreSubscriptions(this.#host, this.mirror)),
+      this.mirror.acls ? yield* this.#step('acls', 'acls', syncAcls(this.#host, this.#source, this.mirror)) : null,
     ];
     return failures.find((failure) => failure !== null) ?? null;
   }
@@ -298,20 +298,11 @@ export class MirrorSync {
     return { problems, notes };
   }
 
-  *#restoreSubscriptions(): Task<Partial<Findings>> {
-    yield* restoreSubscriptions(this.#host, this.mirror);
-    return {};
-  }
-
   *#showProgress(progress: CopiedProgress): Task {
     const { mirror, state } = this;
     // A promotion suspends the coordinators.
     if (mirror.state === 'copying' && this.#host.denial(mirror) === null && !adoptionOf(this.#host.metadata.documents))
       yield* state.reading(progress.apply(mirror, state, this.copying));
-  }
-
-  *#copyAcls(): Task<Partial<Findings>> {
-    return { notes: yield* syncAcls(this.#host, this.#source, this.mirror) };
   }
 
   /** Returns its failure, if any. */
@@ -335,10 +326,10 @@ export class MirrorSync {
   /** The offsets of a partition whose source is another log by now would be meaningless here. */
   endOf(log: PartitionId): number | null {
     const { topic } = this.#host.client.topics.ownerOf(log) ?? {};
-    const key = topic && mirrorKeys.stop(this.mirror.id, topic.id, topic.partitions.indexOf(log));
-    const stop = key && readMirrorDocument<MirrorProblem>(this.#host.metadata.documents, key);
+    const stop =
+      topic && stopOf(this.#host.metadata.documents, this.mirror.id, topic.id, topic.partitions.indexOf(log));
     const { isFresh, end } = this.lags.of(log);
-    return isFresh && !(stop && stop.cause === 'diverged') ? end : null;
+    return isFresh && stop?.cause !== 'diverged' ? end : null;
   }
 
   /** Where the source's log of each local partition ends. */
@@ -376,7 +367,7 @@ export class MirrorSync {
         return partitions.length > 0 && selectsTopic(this.mirror, name) && !refused.has(name) && !isOverLimit
           ? name
           : [];
-      const isWhole = isSameTopic(id, copy.mirror.sourceTopic) && copy.partitions.length >= partitions.length;
+      const isWhole = isSameTopic(id, copy) && copy.partitions.length >= partitions.length;
       return copy.mirror.state === 'promoted' || (copy.mirror.state === 'copying' && isWhole) ? [] : name;
     });
   }
@@ -401,9 +392,8 @@ export class MirrorSync {
   *copyState(topics?: readonly Topic[]): Task<MirrorError | null> {
     if (!this.#mayCopy) return null;
     let isSaved = true;
-    function* advance(sync: MirrorSync): Task<Partial<Findings>> {
+    function* advance(sync: MirrorSync): Task<undefined> {
       isSaved = yield* sync.state.advance(sync.#source, topics);
-      return {};
     }
     const failure = yield* this.#explained('state', yield* this.#cuts.run(this.#step('state', 'state', advance(this))));
     return failure ?? (isSaved ? null : sourceError('the state refers to records that are not copied yet'));
@@ -443,12 +433,11 @@ export class MirrorSync {
 
   /** Continues a promotion that was interrupted, and removes the state that no topic needs any more. */
   *finishPromotion(): Task<MirrorError | null> {
-    function* finish(sync: MirrorSync): Task<Partial<Findings>> {
+    function* finish(sync: MirrorSync): Task<undefined> {
       yield* sync.#adopter.resume();
       const { mirror, state } = sync;
       if (mirror.state === 'promoted' && (state.topic || state.saved) && sync.copying.length === 0)
         yield* state.remove();
-      return {};
     }
     return yield* this.#promotions.run(this.#step('promotion', 'promotion', finish(this)));
   }

@@ -134,7 +134,7 @@ function planTopic(
   else if (topic === undefined) plan.follows.push(step);
   else if (state === 'copying') {
     if (bypass !== null) plan.notes.push(`the source's topic ${name}: ${bypass}`);
-    if (!isSameTopic(found.id, topic.mirror?.sourceTopic ?? ''))
+    if (!isSameTopic(found.id, topic))
       problem('recreated', 'the source has deleted the topic and created another of the same name');
     else if (isOutdated(topic, step))
       plan.follows.push({ ...step, partitions: Math.max(step.partitions, topic.partitions.length) });

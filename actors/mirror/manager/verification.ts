@@ -27,7 +27,7 @@ const PARTITIONS_AT_ONCE = 4;
 const ATTEMPTS_MAX = 20;
 const RETRY_MS = 500;
 
-export function* retrying<T>(host: MirrorHost, make: () => Task<T>, mayRetry = (_: MirrorError) => true): Task<T> {
+export function* retrying<T>(host: MirrorHost, make: () => Task<T>, mayRetry = isRetryable): Task<T> {
   for (let attempts = 1; ; attempts++) {
     const outcome = yield* attempt(make());
     if (!(outcome instanceof MirrorError)) return outcome;
@@ -128,9 +128,9 @@ function* comparePartition(
   const source = new SourceLog(inspection, topicPartition);
   const local = {
     name: 'this cluster',
-    read: (offset: number) => retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES), isRetryable),
+    read: (offset: number) => retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES)),
   };
-  const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
+  const { begin, end } = yield* retrying(host, () => measure(host, log));
   const sourceEnd = yield* source.offset('end');
   const comparison = yield* compareLogs(local, source, rulesOf(host, topic, Math.min(end, sourceEnd)));
   return { ...comparison, begin, end, sourceEnd };
@@ -139,7 +139,7 @@ function* comparePartition(
 export function* verifyTopic(inspection: Inspection, topic: Topic): Task<VerifiedTopic> {
   const { name, mirror } = topic;
   const found = (yield* inspection.source.topics([name])).get(name);
-  const isSame = found !== undefined && found.partitions.length > 0 && isSameTopic(found.id, mirror?.sourceTopic ?? '');
+  const isSame = found !== undefined && found.partitions.length > 0 && isSameTopic(found.id, topic);
   if (!isSame) {
     const message = found?.error
       ? `the source does not have the topic (${found.error})`
@@ -151,10 +151,9 @@ export function* verifyTopic(inspection: Inspection, topic: Topic): Task<Verifie
     found.partitions,
     function* (topicPartition) {
       const { partition } = topicPartition;
-      if (partition >= topic.partitions.length) {
-        verified.differences.push({ partition, offset: 0, message: 'only the source has the partition' });
-        return;
-      }
+      const differs = (offset: number, message: string) =>
+        void verified.differences.push({ partition, offset, message });
+      if (partition >= topic.partitions.length) return differs(0, 'only the source has the partition');
       const { records, difference, begin, end, sourceEnd } = yield* comparePartition(inspection, topic, topicPartition);
       verified.records += records;
       verified.behind += Math.max(0, sourceEnd - end);
@@ -163,18 +162,10 @@ export function* verifyTopic(inspection: Inspection, topic: Topic): Task<Verifie
       const sourceBegin = followsStart ? yield* new SourceLog(inspection, topicPartition).offset('begin') : begin;
       verified.behind += Math.max(0, Math.min(sourceBegin, end) - begin);
       if (sourceBegin < begin && !isCompacted(topic.settings))
-        verified.differences.push({
-          partition,
-          offset: sourceBegin,
-          message: `the source starts here, and the copy at ${begin}`,
-        });
-      else if (difference !== null) verified.differences.push({ partition, ...difference });
+        differs(sourceBegin, `the source starts here, and the copy at ${begin}`);
+      else if (difference !== null) differs(difference.offset, difference.message);
       else if (end > sourceEnd && mirror?.state !== 'promoted')
-        verified.differences.push({
-          partition,
-          offset: sourceEnd,
-          message: `the source ends here, and the copy at ${end}`,
-        });
+        differs(sourceEnd, `the source ends here, and the copy at ${end}`);
     },
     PARTITIONS_AT_ONCE,
   );

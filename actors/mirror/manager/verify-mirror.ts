@@ -1,4 +1,5 @@
 /** The command `verify`: compares all that a mirror copies with its source. */
+import type { Mirror } from '../../../src/model/mirror/documents.ts';
 import type { MirrorVerification } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
 import { ATTACHMENTS, type Attachment, attachmentOf } from '../../../src/model/mirror/state.ts';
@@ -13,7 +14,7 @@ import type { Run } from './runs.ts';
 import { LISTED_MAX } from './status.ts';
 import type { MirrorSync } from './sync.ts';
 import { planTopics } from './topics.ts';
-import { isRetryable, retrying, verifyTopic } from './verification.ts';
+import { type Inspection, retrying, verifyTopic } from './verification.ts';
 
 interface Found {
   readonly differences?: readonly string[];
@@ -25,105 +26,86 @@ interface Found {
 const ATTEMPTS_MAX = 4;
 const RETRY_MS = 1_000;
 
-class Comparison {
-  readonly #host: MirrorHost;
-  readonly #sync: MirrorSync;
-  readonly #source: Source;
-  readonly #topics: readonly Topic[];
-  /** All topics are compared, so one that only the source has counts too. */
-  readonly #isWhole: boolean;
-
-  constructor(host: MirrorHost, sync: MirrorSync, source: Source, topics: readonly Topic[], isWhole: boolean) {
-    this.#host = host;
-    this.#sync = sync;
-    this.#source = source;
-    this.#topics = topics;
-    this.#isWhole = isWhole;
-  }
-
-  /** Brings the copy up to date first, as far as the mirror's state permits. */
-  *run(): Task<Required<Found> & { readonly notCompared: string[] }> {
-    const [host, sync] = [this.#host, this.#sync];
-    const parts = {
-      'the topic settings': () => this.#settings(),
-      'the group offsets': () => sync.offsets.compare(this.#source, this.#topics),
-      'the state': () => this.#state(),
-      'the ACL rules': () => this.#acls(),
-      'the schemas': () => this.#schemas(),
-    };
-    for (let attempts = 1; ; attempts++) {
-      yield* sync.round();
-      yield* sync.copyState();
-      yield* sync.copySchemas(true);
-      const found: Found[] = [];
-      const notCompared: string[] = [];
-      for (const [subject, compare] of Object.entries(parts)) {
-        const outcome = yield* attempt<Found>(compare());
-        if (outcome instanceof MirrorError) notCompared.push(`${subject}: ${outcome.message}`);
-        else found.push(outcome);
-      }
-      const differences = found.flatMap((one) => one.differences ?? []);
-      const mayPass = notCompared.length > 0 || (differences.length > 0 && attempts === 1);
-      if (!mayPass || attempts === ATTEMPTS_MAX)
-        return { differences, behind: found.flatMap(({ behind = [] }) => behind), notCompared };
-      if (notCompared.length > 0) yield* host.sleep(RETRY_MS);
+/** Brings the copy up to date first, as far as the mirror's state permits. */
+function* compareAll({ host, source }: Inspection, sync: MirrorSync, topics: readonly Topic[], isWhole: boolean) {
+  const parts = {
+    'the topic settings': () => compareSettings(host, source, sync.mirror, topics, isWhole),
+    'the group offsets': () => sync.offsets.compare(source, topics),
+    'the state': () => compareState(source, sync, topics),
+    *'the ACL rules'(): Task<Found> {
+      return sync.mirror.acls ? { differences: yield* aclDifferences(host, source, sync.mirror) } : {};
+    },
+    *'the schemas'(): Task<Found> {
+      const schemas = SchemaCopy.of(host, sync.mirror);
+      return schemas === null ? {} : { differences: yield* schemas.differences() };
+    },
+  };
+  for (let attempts = 1; ; attempts++) {
+    yield* sync.round();
+    yield* sync.copyState();
+    yield* sync.copySchemas(true);
+    const found: Found[] = [];
+    const notCompared: string[] = [];
+    for (const [subject, compare] of Object.entries(parts)) {
+      const outcome = yield* attempt<Found>(compare());
+      if (outcome instanceof MirrorError) notCompared.push(`${subject}: ${outcome.message}`);
+      else found.push(outcome);
     }
+    const differences = found.flatMap((one) => one.differences ?? []);
+    const mayPass = notCompared.length > 0 || (differences.length > 0 && attempts === 1);
+    if (!mayPass || attempts === ATTEMPTS_MAX)
+      return { differences, behind: found.flatMap(({ behind = [] }) => behind), notCompared };
+    if (notCompared.length > 0) yield* host.sleep(RETRY_MS);
   }
+}
 
-  *#settings(): Task<Found> {
-    const { metadata } = this.#host;
-    const described = yield* this.#source.topics(null);
-    const { follows, facts, problems } = yield* planTopics(this.#host, this.#source, this.#sync.mirror, described);
-    const isCompared = (name = ''): boolean => this.#topics.some((topic) => topic.name === name);
-    const unread = problems.find(({ cause, topic }) => cause === 'source' && isCompared(topic));
-    if (unread !== undefined) throw sourceError(`topic ${unread.topic}: ${unread.message}`);
-    const settings = follows.flatMap(({ name, settings: theirs }) => {
-      const own: Record<string, unknown> = { ...metadata.topic(name)?.settings };
-      return Object.entries(isCompared(name) ? theirs : {}).flatMap(([key, value]) =>
-        own[key] === value
-          ? []
-          : `the settings of topic ${name}: ${key} is ${own[key]} here, and ${value} at the source`,
-      );
-    });
-    const attachments = facts.flatMap(({ name, attachments: theirs }) => {
-      const isFollowed = (kind: Attachment) =>
-        theirs[kind] !== undefined || metadata.topic(name)?.origin?.followed.includes(kind);
-      return ATTACHMENTS.filter(
-        (kind) => isCompared(name) && isFollowed(kind) && attachmentOf(metadata.documents, kind, name) !== theirs[kind],
-      ).map((kind) => `the settings of topic ${name}: its ${kind} is another at the source`);
-    });
-    const uncopied = [
-      ...follows.flatMap(({ name }) => (metadata.topic(name) ? [] : `topic ${name} has no copy`)),
-      ...problems.flatMap(({ cause, topic, message }) =>
-        cause === 'conflict' && topic ? `topic ${topic} has no copy: ${message}` : [],
-      ),
-    ];
-    return { differences: [...settings, ...attachments, ...(this.#isWhole ? uncopied : [])] };
-  }
+/** @param isWhole all topics are compared, so one that only the source has counts too. */
+function* compareSettings(
+  host: MirrorHost,
+  source: Source,
+  mirror: Mirror,
+  topics: readonly Topic[],
+  isWhole: boolean,
+) {
+  const { metadata } = host;
+  const described = yield* source.topics(null);
+  const { follows, facts, problems } = yield* planTopics(host, source, mirror, described);
+  const isCompared = (name = ''): boolean => topics.some((topic) => topic.name === name);
+  const unread = problems.find(({ cause, topic }) => cause === 'source' && isCompared(topic));
+  if (unread !== undefined) throw sourceError(`topic ${unread.topic}: ${unread.message}`);
+  const settings = follows.flatMap(({ name, settings: theirs }) => {
+    const own: Record<string, unknown> = { ...metadata.topic(name)?.settings };
+    return Object.entries(isCompared(name) ? theirs : {}).flatMap(([key, value]) =>
+      own[key] === value ? [] : `the settings of topic ${name}: ${key} is ${own[key]} here, and ${value} at the source`,
+    );
+  });
+  const attachments = facts.flatMap(({ name, attachments: theirs }) => {
+    const isFollowed = (kind: Attachment) =>
+      theirs[kind] !== undefined || metadata.topic(name)?.origin?.followed.includes(kind);
+    return ATTACHMENTS.filter(
+      (kind) => isCompared(name) && isFollowed(kind) && attachmentOf(metadata.documents, kind, name) !== theirs[kind],
+    ).map((kind) => `the settings of topic ${name}: its ${kind} is another at the source`);
+  });
+  const uncopied = [
+    ...follows.flatMap(({ name }) => (metadata.topic(name) ? [] : `topic ${name} has no copy`)),
+    ...problems.flatMap(({ cause, topic, message }) =>
+      cause === 'conflict' && topic ? `topic ${topic} has no copy: ${message}` : [],
+    ),
+  ];
+  return { differences: [...settings, ...attachments, ...(isWhole ? uncopied : [])] };
+}
 
-  *#state(): Task<Found> {
-    const { state } = this.#sync;
-    if (state.withheld !== null && state.saved === undefined) return {};
-    const { logs, isBehind } = yield* state.reading(state.differences(this.#source));
-    const held = state.held.filter(({ topic }) => this.#topics.some(({ id }) => id === topic.id));
-    return {
-      differences: logs.map((log) => `state log ${log} has other records than at the source`),
-      behind: [
-        ...(isBehind ? ['the state has changed at the source since it was copied'] : []),
-        ...held.map(({ topic }) => `the state of topic ${topic.name} waits for its records`),
-      ],
-    };
-  }
-
-  *#acls(): Task<Found> {
-    const { mirror } = this.#sync;
-    return mirror.acls ? { differences: yield* aclDifferences(this.#host, this.#source, mirror) } : {};
-  }
-
-  *#schemas(): Task<Found> {
-    const schemas = SchemaCopy.of(this.#host, this.#sync.mirror);
-    return schemas === null ? {} : { differences: yield* schemas.differences() };
-  }
+function* compareState(source: Source, { state }: MirrorSync, topics: readonly Topic[]): Task<Found> {
+  if (state.withheld !== null && state.saved === undefined) return {};
+  const { logs, isBehind } = yield* state.reading(state.differences(source));
+  const held = state.held.filter(({ topic }) => topics.some(({ id }) => id === topic.id));
+  return {
+    differences: logs.map((log) => `state log ${log} has other records than at the source`),
+    behind: [
+      ...(isBehind ? ['the state has changed at the source since it was copied'] : []),
+      ...held.map(({ topic }) => `the state of topic ${topic.name} waits for its records`),
+    ],
+  };
 }
 
 export function* verifyMirror(
@@ -134,15 +116,16 @@ export function* verifyMirror(
 ): Task<MirrorVerification> {
   const selected = selectTopics(host, sync, options.topics);
   const source = Source.of(host, sync.mirror);
+  const inspection = { host, source, proceed };
   try {
-    const topics = yield* host.map(selected, (topic) => verifyTopic({ host, source, proceed }, topic), 2);
+    const topics = yield* host.map(selected, (topic) => verifyTopic(inspection, topic), 2);
     const copying = selected.filter(({ mirror }) => mirror?.state === 'copying');
     const isFollowing =
       copying.length > 0 || (!options.topics && sync.mirror.state !== 'promoted' && !sync.mirror.rehearsal);
-    const comparison = new Comparison(host, sync, source, copying, !options.topics);
-    const { differences = [], behind = [], notCompared = [] } = isFollowing ? yield* comparison.run() : {};
+    const found = isFollowing ? yield* compareAll(inspection, sync, copying, !options.topics) : undefined;
+    const { differences = [], behind = [], notCompared = [] } = found ?? {};
     const ids = options.topics ? copying.map(({ id }) => id) : null;
-    const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids), isRetryable) : null;
+    const plan = copying.length > 0 ? yield* retrying(host, () => sync.preview(ids)) : null;
     const { hold } = sync;
     const stateDifferences = [...(hold ? [hold.message] : []), ...differences].slice(0, LISTED_MAX);
     const equal =

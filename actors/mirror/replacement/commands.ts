@@ -1,6 +1,7 @@
 /** The commands that begin a rewind, and that promote a mirror whose topics are being replaced. */
 
-import { holdOf, type Mirror, mirrorKeys, readMirrorDocument, type Stop } from '../../../src/model/mirror/documents.ts';
+import { someOf } from '../../../src/base/text.ts';
+import { holdOf, type Mirror, mirrorKeys, stopOf } from '../../../src/model/mirror/documents.ts';
 import { isRewound } from '../../../src/model/mirror/link.ts';
 import type { MirrorPromotion, PromotedTopic } from '../../../src/model/mirror/reports.ts';
 import type { MirrorOptions } from '../../../src/model/mirror/spec.ts';
@@ -12,8 +13,8 @@ import { liftHold, placeHold } from '../hold.ts';
 import { type MirrorHost, refusal } from '../host.ts';
 import { kafkaIdOf, sourceSettings } from '../kafka/administration.ts';
 import { isSameTopic, type SourceTopic } from '../kafka/source.ts';
-import { contact, resumeMirror, some, storing } from '../manager/definitions.ts';
-import { rangesOf } from '../manager/impact.ts';
+import { contact, resumeMirror, storing } from '../manager/definitions.ts';
+import { namesOf, rangesOf } from '../manager/impact.ts';
 import { promote } from '../manager/promotion.ts';
 import type { Run } from '../manager/runs.ts';
 import type { MirrorSync } from '../manager/sync.ts';
@@ -34,8 +35,6 @@ const PROMOTE = 'Nothing was changed. If the source has lost its data, promote t
 const LACKS =
   'This cluster lacks all that the other side has written to the kept topics: records, offsets and state. That is not counted.';
 
-const namesOf = (topics: readonly Topic[]): string => some(topics.map(({ name }) => name));
-
 /** Freezes the topics that have records which the source lacks, or all topics of a promoted mirror. */
 export function* rewind(host: MirrorHost, run: Run, sync: MirrorSync, options: MirrorOptions['resume']): Task<Impact> {
   const unfinished = yield* sync.finishPromotion();
@@ -48,7 +47,7 @@ export function* rewind(host: MirrorHost, run: Run, sync: MirrorSync, options: M
   const cluster = source.cluster ?? '';
   let rewound: Compared[];
   try {
-    if (cluster === host.cluster) throw refusal(`${some(mirror.from)} is this cluster`, 'Nothing was changed.');
+    if (cluster === host.cluster) throw refusal(`${someOf(mirror.from)} is this cluster`, 'Nothing was changed.');
     rewound = yield* topicsToRewind({ host, source, proceed: run.proceed }, mirror, described);
   } finally {
     source.close();
@@ -105,17 +104,17 @@ function* topicsToRewind(
   const isBegun = frozenOf(host, mirror).length > 0;
   const sharesRecords = compared.some(({ tails }) => tails.some(({ from, begin }) => from > begin));
   if (source.cluster !== mirror.cluster && !sharesRecords && !isBegun)
-    throw refusal(`${some(mirror.from)} is another cluster, which has none of the copied records`, PROMOTE);
+    throw refusal(`${someOf(mirror.from)} is another cluster, which has none of the copied records`, PROMOTE);
   return compared.filter(
     ({ topic, found, tails }) =>
       state === 'promoted' ||
-      !isSameTopic(found.id, topic.mirror?.sourceTopic ?? '') ||
+      !isSameTopic(found.id, topic) ||
       tails.some(({ partition, from, to }) => from < to || hasDiverged(host, mirror, topic, partition)),
   );
 }
 
 const hasDiverged = ({ metadata }: MirrorHost, mirror: Mirror, { id }: Topic, partition: number): boolean =>
-  readMirrorDocument<Stop>(metadata.documents, mirrorKeys.stop(mirror.id, id, partition))?.cause === 'diverged';
+  stopOf(metadata.documents, mirror.id, id, partition)?.cause === 'diverged';
 
 function rewindImpact(host: MirrorHost, mirror: Mirror, rewound: readonly Compared[]): Impact {
   const offsets = rewound.flatMap(({ tails }) => tails).reduce((sum, { from, to }) => sum + to - from, 0);

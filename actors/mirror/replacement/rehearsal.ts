@@ -5,7 +5,7 @@
  */
 
 import { groupBy } from '../../../src/base/collections.ts';
-import { quoteShort } from '../../../src/base/text.ts';
+import { quoteShort, someOf } from '../../../src/base/text.ts';
 import { AUTH_NAMESPACE } from '../../../src/core/access/policy.ts';
 import { groupOfPlugin } from '../../../src/model/components/components.ts';
 import { SCHEMAS_NAMESPACE } from '../../../src/model/metadata/schemas.ts';
@@ -27,7 +27,7 @@ import type { Topic } from '../../../src/model/topics/topic.ts';
 import { namesOf } from '../../../src/model/topics/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
-import { some, storing } from '../manager/definitions.ts';
+import { storing } from '../manager/definitions.ts';
 import { rangesOf } from '../manager/impact.ts';
 import { previewPromotion, promote } from '../manager/promotion.ts';
 import type { Run } from '../manager/runs.ts';
@@ -85,7 +85,7 @@ export function* rehearse(host: MirrorHost, run: Run, sync: MirrorSync, dryRun =
     .filter(({ mirror }) => mirror?.state !== 'copying' && mirror?.state !== 'aside');
   if (rehearsal === undefined && (state === 'promoted' || used.length > 0))
     throw refusal(
-      `the mirror ${name} has topics that are promoted or being replaced: ${some(used.map((topic) => topic.name))}`,
+      `the mirror ${name} has topics that are promoted or being replaced: ${someOf(used.map((topic) => topic.name))}`,
       'Only a mirror whose topics all follow the source can be rehearsed.',
     );
   if (rehearsal?.phase !== 'running')
@@ -102,7 +102,7 @@ export function* rehearse(host: MirrorHost, run: Run, sync: MirrorSync, dryRun =
   }
   yield* host.map(sync.copying, ({ id: topic, mirror }) => {
     const link = { ...(mirror as StoredLink), isTrial: true } as const;
-    return host.changeTopic({ action: 'link', topic, mirror: link.id, link });
+    return host.setLink(link.id, topic, link);
   });
   return { ...(yield* promote(host, run, sync, { force: true })), impact };
 }
@@ -129,7 +129,7 @@ function* prepare(host: MirrorHost, run: Run, sync: MirrorSync): Task {
   const occupied = yield* duplicateOffsets(host, mirror, duplicates);
   if (occupied.length > 0)
     throw refusal(
-      `the groups ${some(occupied.map((group) => quoteShort(group)))} have members here, so their offsets in the copies cannot be saved`,
+      `the groups ${someOf(occupied.map((group) => quoteShort(group)))} have members here, so their offsets in the copies cannot be saved`,
       'Nothing was changed. Stop these consumers, or pause these connectors, until the rehearsal has begun.',
     );
   const idle = (yield* ownUnits(host)).filter((unit) => topicsOf(host, unit).length === 0).map(({ key }) => key);
@@ -187,7 +187,9 @@ export function* rehearsalImpact(host: MirrorHost, mirror: Mirror): Task<Impact>
   const created = topics.filter((topic) => topic.mirror === undefined).map(({ name }) => name);
   const notes = [
     'Ends the rehearsal, and undoes what it has done to records, offsets, queues, sessions, delayed messages, schemas and the state of plugins.',
-    ...(created.length > 0 ? [`Deletes the topics that were created during the rehearsal: ${some(created, 20)}.`] : []),
+    ...(created.length > 0
+      ? [`Deletes the topics that were created during the rehearsal: ${someOf(created, 20)}.`]
+      : []),
   ];
   return { deleted: written.flat().reduce((sum, count) => sum + Math.max(0, count), 0), effects: [], notes };
 }

@@ -42,9 +42,12 @@ export function* checkReplaceable(host: MirrorHost, topics: readonly Topic[], re
 }
 
 export const freeze = (host: MirrorHost, { name, id }: Mirror, topic: Topic, sourceTopic: string): Task<Topic> =>
-  host.changeTopic({
-    ...{ action: 'link', topic: topic.id, mirror: id },
-    link: { name, id, state: 'reversing', sourceTopic, ...(topic.mirror && { previous: topic.mirror }) },
+  host.setLink(id, topic.id, {
+    name,
+    id,
+    state: 'reversing',
+    sourceTopic,
+    ...(topic.mirror && { previous: topic.mirror }),
   });
 
 /** Creates the replacement, or adds the partitions that it lacks. @param step would create the copy under its real name. */
@@ -70,7 +73,7 @@ export function* createReplacement(host: MirrorHost, replaced: Topic, step: Foll
 /** From here on, only the fetchers append to the replacement, and it takes group offsets. */
 export function* finishFilling(host: MirrorHost, { id: topic, mirror }: Topic): Task<Topic> {
   const link = { ...(mirror as StoredLink), state: 'copying' } as const;
-  return yield* host.changeTopic({ action: 'link', topic, mirror: link.id, link });
+  return yield* host.setLink(link.id, topic, link);
 }
 
 /** Gives each replacement the name of its topic, which must be frozen. */

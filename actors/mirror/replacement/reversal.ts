@@ -289,12 +289,7 @@ function* carryOut(host: MirrorHost, mirror: Mirror): Task {
     yield* removeTopics(host, mirror, replacements);
     yield* host.map(frozenOf(host, mirror), function* (topic) {
       yield* removeSetAside(host, mirror, topic);
-      yield* host.changeTopic({
-        action: 'link',
-        topic: topic.id,
-        mirror: mirror.id,
-        link: topic.mirror?.previous ?? null,
-      });
+      yield* host.setLink(mirror.id, topic.id, topic.mirror?.previous ?? null);
     });
   }
   yield* host.write([{ key: mirrorKeys.replacement(mirror.id), json: null }]);

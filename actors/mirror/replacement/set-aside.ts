@@ -85,7 +85,7 @@ export function* releaseSetAside(host: MirrorHost, mirror: Mirror): Task {
     const report = readMirrorDocument<SetAsideReport>(host.metadata.documents, mirrorKeys.setAside(mirror.id, name));
     const holder = report && host.metadata.topic(report.topic);
     if (report === undefined || (holder !== undefined && setAsideNameOf(holder) === name)) continue;
-    yield* attempt(host.changeTopic({ action: 'link', topic: id, mirror: mirror.id, link: null }));
+    yield* attempt(host.setLink(mirror.id, id, null));
   }
 }
 

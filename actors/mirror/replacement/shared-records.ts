@@ -4,22 +4,24 @@ import { fault } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { isCompacted, type Topic } from '../../../src/model/topics/topic.ts';
-import { batchesIn, readNextOffset } from '../../../src/records/batch.ts';
+import { readNextOffset } from '../../../src/records/batch.ts';
 import type { Task } from '../../messaging/task.ts';
 import { hasAnchor } from '../consistency/anchors.ts';
 import { attempt, MirrorError, type MirrorHost } from '../host.ts';
 import type { SourcePartition, SourceTopic } from '../kafka/source.ts';
-import { appendRange, type LogRead, lastAnchorOf, measure, NO_BYTES, readLocal, trimTo } from '../local-log.ts';
+import {
+  appendRange,
+  type LogRead,
+  lastAnchorOf,
+  leadingBatches,
+  measure,
+  NO_BYTES,
+  readLocal,
+  trimTo,
+} from '../local-log.ts';
 import { sharedEnd } from '../manager/comparison.ts';
 import type { TopicPlan } from '../manager/topics.ts';
-import {
-  type Inspection,
-  isRetryable,
-  LOCAL_READ_BYTES,
-  retrying,
-  rulesOf,
-  SourceLog,
-} from '../manager/verification.ts';
+import { type Inspection, LOCAL_READ_BYTES, retrying, rulesOf, SourceLog } from '../manager/verification.ts';
 
 /** A partition's local records from `from` up to `to`, which the source lacks. If none is shared, that is the whole log. */
 export interface Tail {
@@ -48,7 +50,7 @@ export function tailsOf(
 ): Task<Tail[]> {
   const { host } = inspection;
   function* tailOf([partition, log]: [number, PartitionId]): Task<Tail> {
-    const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
+    const { begin, end } = yield* retrying(host, () => measure(host, log));
     const topicPartition = topicPartitions[partition];
     if (topicPartition === undefined || begin === end)
       return { partition, from: begin, to: end, sharedTo: begin, begin, sourceBegin: 0 };
@@ -58,7 +60,7 @@ export function tailsOf(
     const copied = copiedTo?.[partition] || undefined;
     const limit = Math.min(end, yield* theirs.offset('end'), copied ?? end);
     const rules = rulesOf(host, topic, limit);
-    const { anchor } = yield* retrying(host, () => lastAnchorOf(host, log, limit), isRetryable);
+    const { anchor } = yield* retrying(host, () => lastAnchorOf(host, log, limit));
     // This log still has the last batch that was copied, so it has not gone back in time.
     const wasCopied = limit === copied && anchor !== null && anchor.crc === lastChecksums?.[partition];
     const bounds = { partition, to: end, begin, sourceBegin };
@@ -66,7 +68,7 @@ export function tailsOf(
     if (wasCopied && isCompacted(topic.settings) && !rules.isErased) return { ...bounds, from: limit, sharedTo: limit };
     if (anchor !== null && (yield* hasAnchor(inspection.source, topicPartition, anchor, limit)))
       return { ...bounds, from: limit, sharedTo: limit };
-    const read = (offset: number) => retrying(host, () => readLocal(host, log, offset, ONE_BATCH), isRetryable);
+    const read = (offset: number) => retrying(host, () => readLocal(host, log, offset, ONE_BATCH));
     const source = { name: theirs.name, read: (offset: number) => theirs.read(offset, ONE_BATCH) };
     const shared = yield* sharedEnd({ name: 'this cluster', read }, source, Math.max(begin, sourceBegin), rules);
     const sharedTo = shared ?? begin;
@@ -86,23 +88,17 @@ function* fill(
   read: (offset: number) => Task<Pick<LogRead, 'bytes' | 'next'> | null>,
 ): Task {
   const [target, owner] = [partitions[partition] as PartitionId, mirror?.id ?? ''];
-  let start: number = (yield* retrying(host, () => measure(host, target), isRetryable)).end;
+  let start: number = (yield* retrying(host, () => measure(host, target))).end;
   while (start < end) {
     const from = Math.max(start, begin);
     const found = from < end ? yield* read(from) : { bytes: NO_BYTES, next: end };
     if (found === null || found.next <= start || (found.next <= from && from < end)) break;
-    const range = { start, end: Math.min(found.next, end), bytes: batchesBefore(found.bytes, end) };
-    yield* retrying(host, () => appendRange(host, target, owner, range), isRetryable);
+    const bytes = leadingBatches(found.bytes, (batch) => readNextOffset(batch) <= end);
+    const range = { start, end: Math.min(found.next, end), bytes };
+    yield* retrying(host, () => appendRange(host, target, owner, range));
     start = range.end;
   }
-  if (start > 0) yield* retrying(host, () => trimTo(host, target, owner, Math.min(begin, start)), isRetryable);
-}
-
-/** The leading batches that end at an offset or before it. */
-function batchesBefore(bytes: Uint8Array, end: number): Uint8Array {
-  let length = 0;
-  for (const batch of batchesIn(bytes)) if (readNextOffset(batch) <= end) length += batch.length;
-  return bytes.subarray(0, length);
+  if (start > 0) yield* retrying(host, () => trimTo(host, target, owner, Math.min(begin, start)));
 }
 
 /** Copies all records of a topic that takes no appends. */
@@ -113,10 +109,10 @@ export function* duplicateRecords(
   proceed: Inspection['proceed'],
 ): Task {
   function* duplicate([partition, log]: [number, PartitionId]): Task {
-    const { begin, end } = yield* retrying(host, () => measure(host, log), isRetryable);
+    const { begin, end } = yield* retrying(host, () => measure(host, log));
     yield* fill(host, replacement, partition, [begin, end], function* (offset) {
       proceed(`duplicating ${topic.name}/${partition} at offset ${offset}`);
-      const read = yield* retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES), isRetryable);
+      const read = yield* retrying(host, () => readLocal(host, log, offset, LOCAL_READ_BYTES));
       if (read.next <= offset)
         throw new MirrorError(fault('UNAVAILABLE', `offset ${offset} of ${topic.name} cannot be read`));
       return read;

@@ -21,7 +21,15 @@ import { Plan } from './plan.ts';
 import { damage, Side } from './side.ts';
 import { stagesOf } from './stages.ts';
 import { Survey, type Unit } from './survey.ts';
-import { abandonAdoption, isQueueLog, markInUse, storeAdoption, suspendLogs, writeMerged } from './suspension.ts';
+import {
+  abandonAdoption,
+  beginAdoption,
+  isQueueLog,
+  markInUse,
+  storeAdoption,
+  suspendLogs,
+  writeMerged,
+} from './suspension.ts';
 
 export interface AdoptionOwner {
   readonly mirror: Mirror;
@@ -116,17 +124,7 @@ export class Adopter {
       if (topics === null) yield* this.#owner.end();
       return yield* this.#makeWritable({ topics, wasPlanned }, undefined);
     }
-    const token = freshUuid(this.#host.context.random);
-    const adoption = {
-      mirror: mirror.id,
-      topics,
-      logs: [...plan.logs],
-      token,
-      ends: [],
-      isInstalled: false,
-      wasPlanned,
-    };
-    yield* storeAdoption(this.#host, undefined, adoption);
+    const adoption = yield* beginAdoption(this.#host, { mirror: mirror.id, topics, logs: [...plan.logs], wasPlanned });
     yield* this.#owner.state.reading(this.#run(adoption));
   }
 
@@ -147,16 +145,7 @@ export class Adopter {
     const logs = [...new Set(units.flatMap((unit) => [...unit.logs]))];
     const { id: mirror } = this.#owner.mirror;
     const discards = units.map(({ key }) => key);
-    const token = freshUuid(this.#host.context.random);
-    yield* storeAdoption(this.#host, undefined, {
-      mirror,
-      topics: [],
-      logs,
-      token,
-      ends: [],
-      isInstalled: false,
-      discards,
-    });
+    yield* beginAdoption(this.#host, { mirror, topics: [], logs, discards });
     yield* this.abandon();
   }
 

@@ -13,6 +13,7 @@
  * - After a rewind, the saved state describes records that the source no longer has. The new state goes to a new hidden
  *   topic. Until it is complete, a promotion uses the old one, without its references beyond the ends at the rewind.
  */
+import { appendTo } from '../../../src/base/collections.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
 import type { SavedCut } from '../../../src/model/mirror/state.ts';
 
@@ -70,8 +71,7 @@ export function withDependents(lagging: Iterable<TopicId>, units: readonly Depen
   const users = new Map<TopicId, Dependencies[]>();
   for (const unit of units)
     for (const topic of unit.deadLetters === undefined ? unit.topics : [...unit.topics, unit.deadLetters])
-      if (users.has(topic)) users.get(topic)?.push(unit);
-      else users.set(topic, [unit]);
+      appendTo(users, topic, unit);
   // The iteration also visits what it adds.
   for (const topic of held) for (const unit of users.get(topic) ?? []) for (const other of unit.topics) held.add(other);
   return held;

@@ -18,7 +18,7 @@ import type { CoordinatorRecord, Engine } from '../../queue-coordinator/engine.t
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { Replay, type Replayed } from '../../state/record.ts';
 import { MirrorError, type MirrorHost } from '../host.ts';
-import { readLocal } from '../local-log.ts';
+import { leadingBatches, readLocal } from '../local-log.ts';
 import { placeOf } from './logs.ts';
 
 export const BATCH_BYTES = 256 * KIB;
@@ -198,7 +198,8 @@ export class Side {
     for (let offset = begin; offset < end; ) {
       const { bytes, next } = yield* this.#read(log, offset);
       if (next <= offset) throw new MirrorError(fault('UNAVAILABLE', `state log ${log} lacks offset ${offset}`));
-      const steps = replay.addInSteps(before(bytes, end), offset);
+      const batches = leadingBatches(bytes, (batch) => readBaseOffset(batch) < end);
+      const steps = replay.addInSteps(batches, offset);
       for (let step = nextOf(steps); step !== null; step = nextOf(steps)) {
         if (step !== undefined) throw damaged(step.message);
         yield* this.host.sleep(1);
@@ -254,13 +255,6 @@ export class Side {
     yield* flush();
     return copies;
   }
-}
-
-/** The leading batches that start below an offset. */
-function before(bytes: Uint8Array, end: number): Uint8Array {
-  let length = 0;
-  for (const batch of batchesIn(bytes)) if (readBaseOffset(batch) < end) length += batch.length;
-  return bytes.subarray(0, length);
 }
 
 /** Another cluster's record must not crash this actor. Undefined while the steps go on. */

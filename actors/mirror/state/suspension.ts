@@ -37,6 +37,12 @@ export function* storeAdoption(host: MirrorHost, before: Adoption | undefined, a
     throw failure.fault.code === 'VERSION_CONFLICT' ? interrupted(failure.message) : failure;
 }
 
+export function* beginAdoption(host: MirrorHost, of: Omit<Adoption, 'token' | 'ends' | 'isInstalled'>): Task<Adoption> {
+  const adoption = { ...of, token: freshUuid(host.context.random), ends: [], isInstalled: false };
+  yield* storeAdoption(host, undefined, adoption);
+  return adoption;
+}
+
 /** Waits until the logs refuse every other writer, and records their ends. */
 export function* suspendLogs(host: MirrorHost, adoption: Adoption): Task<Adoption> {
   const known = new Map(adoption.ends);

@@ -118,6 +118,9 @@ export function readMirrorDocument<T>(documents: Documents, key: string): T | un
 export const holdOf = (documents: Documents, mirror: string): Hold | undefined =>
   readMirrorDocument(documents, mirrorKeys.hold(mirror));
 
+export const stopOf = (documents: Documents, mirror: string, topic: TopicId, partition: number): Stop | undefined =>
+  readMirrorDocument(documents, mirrorKeys.stop(mirror, topic, partition));
+
 export const rewindOf = (documents: Documents, mirror: string): Rewind | undefined =>
   readMirrorDocument(documents, mirrorKeys.rewound(mirror));
 
