@@ -14,7 +14,8 @@ import { unsavedUses } from '../src/model/activity/saved-uses.ts';
 import { SINCE, USE_DOCUMENTS } from '../src/model/activity/use.ts';
 import { VHOST_TOPIC_MARK, vhostOf } from '../src/model/amqp/mapping.ts';
 import { findApp } from '../src/model/budgets/app.ts';
-import { type Fault, fault, type Result } from '../src/model/faults.ts';
+import type { AppUsage } from '../src/model/budgets/app-storage.ts';
+import { fault, type Result } from '../src/model/faults.ts';
 import type { TopicId } from '../src/model/ids.ts';
 import type { Topic } from '../src/model/topics/topic.ts';
 import type { AccessReply } from '../src/requests/calls/access.ts';
@@ -31,8 +32,10 @@ import type { ControlRequest, ReplyOf } from '../src/requests/request.ts';
 import { useProtocolOf } from './connection/uses.ts';
 import type { ListenerInit } from './listener/listener.ts';
 import { resume } from './messaging/continuation.ts';
+import { catching, runTask, type Task, TaskFailure, wait } from './messaging/task.ts';
 import { type Enforcement, measureApps } from './requests/app-usage.ts';
 import { GroupReadings } from './requests/group-readings.ts';
+import type { Done } from './requests/request-context.ts';
 import { Requests, type RequestsMessage } from './requests/requests.ts';
 
 type Query = { readonly type: 'monitor'; readonly request: number; readonly query: MonitorQuery };
@@ -60,6 +63,8 @@ function producesTo({ producesTo = [], exchanges = [], vhost }: ClientReport, { 
     settings.amqpExchange === VHOST_TOPIC_MARK || exchanges.some((one) => one !== '' && one === settings.amqpExchange)
   );
 }
+
+class QueryFailure extends TaskFailure {}
 
 class Monitor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
@@ -112,79 +117,61 @@ class Monitor implements Actor<Inbox> {
   }
 
   #query({ request, query }: Query, from: Address): void {
-    const respond = (result: unknown): void => this.#context.reply(from, { type: 'monitored', request, result });
-    const refuse = (fault: Fault): void => this.#context.reply(from, { type: 'refused', request, fault });
-    const call = <R extends ControlRequest>(call: R, resultOf: (reply: ReplyOf<R['call']>) => unknown): void => {
-      this.#pending++;
-      this.#requests.start(call, (reply) => {
-        this.#pending--;
-        if (reply?.call === 'refused') refuse(reply.fault);
-        else respond(resultOf(reply as ReplyOf<R['call']>));
-      });
-    };
-    if (this.#pending >= PENDING_MAX) {
-      refuse(fault('OVERLOADED', 'too many monitoring requests are pending'));
-      return;
-    }
+    this.#pending++;
+    runTask(catching(QueryFailure, this.#answer(query)), (result) => {
+      this.#pending--;
+      if (result instanceof QueryFailure) this.#context.reply(from, { type: 'refused', request, fault: result.fault });
+      else this.#context.reply(from, { type: 'monitored', request, result });
+    });
+  }
+
+  *#answer(query: MonitorQuery): Task<unknown> {
+    if (this.#pending > PENDING_MAX)
+      throw new QueryFailure(fault('OVERLOADED', 'too many monitoring requests are pending'));
+    const { activity, facts } = this.#init.requests;
     switch (query.kind) {
       case 'call':
-        call(query.request, (reply) => ({
-          ...reply,
-          ...(query.withResources && this.#init.requests.facts.resources?.()),
-        }));
-        break;
+        return { ...(yield* this.#call(query.request)), ...(query.withResources && facts.resources?.()) };
       case 'samples':
-        if (query.isBrief) respond(this.#samples(null));
-        else call({ call: 'topics' }, ({ topics }) => this.#samples(topics));
-        break;
+        return this.#samples(query.isBrief ? null : (yield* this.#call({ call: 'topics' })).topics);
       case 'groupReadings':
-        this.#readGroups(respond, refuse);
-        break;
+        return yield* this.#readGroups();
       case 'topicNames':
-        call({ call: 'topics' }, ({ topics }) => topics.map(({ name }) => name));
-        break;
+        return (yield* this.#call({ call: 'topics' })).topics.map(({ name }) => name);
       case 'appUsage':
-        this.#measureApps(query, respond, refuse);
-        break;
+        return yield* this.#measureApps(query);
       case 'clients':
-        respond(this.#clients(query));
-        break;
+        return this.#clients(query);
       case 'uses':
-        respond(this.#uses());
-        break;
+        return this.#uses();
       case 'useScope':
-        call({ call: 'topics' }, ({ topics }) => this.#useScope(topics));
-        break;
+        return this.#useScope((yield* this.#call({ call: 'topics' })).topics);
       case 'unsavedUses':
-        respond(this.#unsavedUses());
-        break;
-      case 'idleUsers': {
-        const { activity } = this.#init.requests;
-        respond((query.among === undefined ? activity?.departedUsers() : activity?.idleAmong(query.among)) ?? []);
-        break;
-      }
+        return this.#unsavedUses();
+      case 'idleUsers':
+        return (query.among === undefined ? activity?.departedUsers() : activity?.idleAmong(query.among)) ?? [];
       case 'forgetUsers':
-        this.#init.requests.activity?.forgetUsers(query.users);
-        respond(null);
-        break;
+        activity?.forgetUsers(query.users);
+        return null;
       case 'httpRead':
-        this.#init.requests.activity?.consumed(query.user, 'http', query.topic, '', query.messages, query.bytes);
-        respond(null);
-        break;
+        activity?.consumed(query.user, 'http', query.topic, '', query.messages, query.bytes);
+        return null;
       case 'httpRefusal':
-        this.#init.requests.activity?.refused(query.user, 'http', query.topic, query.fault);
-        respond(null);
-        break;
+        activity?.refused(query.user, 'http', query.topic, query.fault);
+        return null;
       case 'refusals':
-        respond(this.#init.requests.activity?.refusals?.report() ?? []);
-        break;
+        return activity?.refusals?.report() ?? [];
       case 'auditLog':
-        this.#readAuditLog(query, respond, refuse);
-        break;
+        return yield* this.#readAuditLog(query);
       case 'disconnect':
-        respond(this.#disconnect(query.actor, query.users));
-        break;
+        return this.#disconnect(query.actor, query.users);
     }
+  }
+
+  *#call<R extends ControlRequest>(request: R): Task<ReplyOf<R['call']>> {
+    const reply = yield* wait<Parameters<Done>[0]>((done) => this.#requests.start(request, done));
+    if (reply?.call === 'refused') throw new QueryFailure(reply.fault);
+    return reply as ReplyOf<R['call']>;
   }
 
   /** @param topics null leaves out the series of topics and queues. */
@@ -205,28 +192,25 @@ class Monitor implements Actor<Inbox> {
     return set.samples;
   }
 
-  #readGroups(respond: (result: unknown) => void, refuse: (fault: Fault) => void): void {
+  *#readGroups(): Task<MonitorResults['groupReadings']> {
     const deadline = this.#context.monotonic() + GROUPS_MS_MAX;
+    const readings = new GroupReadings(this.#requests.context, (yield* this.#call({ call: 'groups' })).groups);
+    let isLate = false;
+    // The measurement may outlast the response, and is pending until it ends.
     this.#pending++;
-    this.#requests.start({ call: 'groups' }, (reply) => {
-      if (reply?.call === 'refused') {
-        this.#pending--;
-        return refuse(reply.fault);
-      }
-      const readings = new GroupReadings(this.#requests.context, (reply as ReplyOf<'groups'>).groups);
-      let isAnswered = false;
-      const answer = (): void => {
-        if (!isAnswered) respond(readings.all);
-        isAnswered = true;
-        readings.cancel();
-      };
-      const timer = this.#context.after(Math.max(0, deadline - this.#context.monotonic()), answer);
+    yield* wait((done) => {
+      const timer = this.#context.after(Math.max(0, deadline - this.#context.monotonic()), () => {
+        isLate = true;
+        done();
+      });
       readings.measure(() => {
         this.#pending--;
         timer.cancel();
-        answer();
+        if (!isLate) done();
       });
     });
+    readings.cancel();
+    return readings.all;
   }
 
   #clients(query: ClientQuery): MonitorResults['clients'] {
@@ -288,26 +272,16 @@ class Monitor implements Actor<Inbox> {
     return { topics: topics.map(({ id, name, settings }) => [id, name, settings.amqpExchange === VHOST_TOPIC_MARK]) };
   }
 
-  #readAuditLog(
-    { limit, search }: MonitorQuery & { readonly kind: 'auditLog' },
-    respond: (result: unknown) => void,
-    refuse: (fault: Fault) => void,
-  ): void {
-    this.#pending++;
-    this.#context.when<Result<AccessReply>>(
-      (done) =>
-        this.#init.requests.security.execute(
-          { call: 'auditLog', limit, search: search ?? '', isLocal: true },
-          SELF,
-          done,
-        ),
-      (result) =>
-        resume(() => {
-          this.#pending--;
-          if (!result.ok) refuse(result.fault);
-          else respond(search === undefined ? (result.value as ReplyOf<'auditLog'>).entries : result.value);
-        }),
+  *#readAuditLog({ limit, search }: MonitorQuery & { readonly kind: 'auditLog' }): Task<unknown> {
+    const request = { call: 'auditLog', limit, search: search ?? '', isLocal: true } as const;
+    const result = yield* wait<Result<AccessReply>>((then) =>
+      this.#context.when<Result<AccessReply>>(
+        (done) => this.#init.requests.security.execute(request, SELF, done),
+        (outcome) => resume(() => then(outcome)),
+      ),
     );
+    if (!result.ok) throw new QueryFailure(result.fault);
+    return search === undefined ? (result.value as ReplyOf<'auditLog'>).entries : result.value;
   }
 
   #unsavedUses(): MonitorResults['unsavedUses'] {
@@ -319,21 +293,14 @@ class Monitor implements Actor<Inbox> {
     };
   }
 
-  #measureApps(
-    { names, reclaims }: MonitorQuery & { readonly kind: 'appUsage' },
-    respond: (result: unknown) => void,
-    refuse: (fault: Fault) => void,
-  ): void {
+  *#measureApps({ names, reclaims }: MonitorQuery & { readonly kind: 'appUsage' }): Task<AppUsage[]> {
     const { context } = this.#requests;
-    context.topics.list((topics) => {
-      if (!topics.ok) return refuse(topics.fault);
-      this.#pending++;
-      measureApps(context, topics.value, names, reclaims ? this.#enforcement : null, (usage) => {
-        this.#pending--;
-        if (reclaims) this.#appSizes = usage.map(({ storedBytes }, at) => [names[at] as string, storedBytes]);
-        respond(usage);
-      });
-    });
+    const topics = yield* wait<Result<readonly Topic[]>>((done) => context.topics.list(done));
+    if (!topics.ok) throw new QueryFailure(topics.fault);
+    const enforcement = reclaims ? this.#enforcement : null;
+    const usage = yield* wait<AppUsage[]>((done) => measureApps(context, topics.value, names, enforcement, done));
+    if (reclaims) this.#appSizes = usage.map(({ storedBytes }, at) => [names[at] as string, storedBytes]);
+    return usage;
   }
 
   #disconnect(name: string, users: ClientQuery['users']): boolean {
