@@ -6,11 +6,12 @@
  * A file system that copies on write needs space even for that. When it has none, a read past the cache has to prove
  * that the disk already has the data.
  */
-import type { ArenaRef, Context } from '../runtime/actor.ts';
+import type { Context } from '../runtime/actor.ts';
 import type { DiskError, DiskFile } from '../runtime/ports.ts';
 import { ceilBlock, floorBlock } from '../src/core/log/partition/chunk.ts';
 import { MIB } from '../src/model/limits.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
+import { runTask, type Task, wait } from './messaging/task.ts';
 
 const PIECE_BYTES = MIB;
 
@@ -24,95 +25,61 @@ export interface FilePart {
   readonly amend?: (bytes: Uint8Array, at: number) => void;
 }
 
-export function rewrite(context: Context<Continuation>, part: FilePart, done: () => void): void {
+export const rewrite = (context: Context<Continuation>, part: FilePart, done: () => void): void =>
+  runTask(rewriteAndSync(context, part), done);
+
+type Outcome<T> = [error: DiskError | null, value?: T];
+
+const io = <T>(start: (done: (...outcome: Outcome<T>) => Continuation) => void): Task<Outcome<T>> =>
+  wait((then) => start((...outcome) => resume(() => then(outcome))));
+
+function* rewriteAndSync(context: Context<Continuation>, part: FilePart): Task {
   const { disk } = context;
-  disk.open(part.path, { mode: 'write', direct: part.direct }, (error, file) =>
-    resume(() => {
-      if (file === undefined) throw failure(part.path, error);
-      const finish = (): void =>
-        disk.sync(file, (problem) =>
-          resume(() => {
-            if (problem !== null) throw failure(part.path, problem);
-            disk.close(file, () => resume(done));
-          }),
-        );
-      if (part.from >= part.to) finish();
-      else
-        withArenaRef(context, (arenaRef) =>
-          pieces({ context, file, arenaRef, part }, floorBlock(part.from), part.to, finish),
-        );
-    }),
+  const [error, file] = yield* io<DiskFile>((done) =>
+    disk.open(part.path, { mode: 'write', direct: part.direct }, done),
   );
-}
-
-function withArenaRef(context: Context<Continuation>, run: (arenaRef: ArenaRef) => void): void {
-  const arenaRef = context.allocate(PIECE_BYTES);
-  if (arenaRef !== null) run(arenaRef);
-  else context.whenAllocatable(resume(() => withArenaRef(context, run)));
-}
-
-interface Rewriting {
-  readonly context: Context<Continuation>;
-  readonly file: DiskFile;
-  readonly arenaRef: ArenaRef;
-  readonly part: FilePart;
-}
-
-function pieces(rewriting: Rewriting, at: number, to: number, done: () => void): void {
-  const { context, file, arenaRef, part } = rewriting;
-  const wanted = Math.min(PIECE_BYTES, ceilBlock(Math.min(to - at, PIECE_BYTES)));
-  const end = (): void => {
+  if (file === undefined) throw failure(part.path, error);
+  if (part.from < part.to) {
+    let arenaRef = context.allocate(PIECE_BYTES);
+    for (; arenaRef === null; arenaRef = context.allocate(PIECE_BYTES))
+      yield* wait((then) => context.whenAllocatable(resume(then)));
+    yield* rewritePieces(context, file, part, arenaRef.bytes);
     arenaRef.release();
-    done();
-  };
-  if (wanted <= 0) {
-    end();
-    return;
   }
-  context.disk.read(file, arenaRef.bytes.subarray(0, wanted), at, (error, count) =>
-    resume(() => {
-      if (error !== null || count === undefined) throw failure(file.path, error);
-      const length = file.direct ? floorBlock(count) : count;
-      if (length === 0) {
-        end();
-        return;
-      }
-      const bytes = arenaRef.bytes.subarray(0, length);
-      part.amend?.(bytes, at);
-      const next = (): void => pieces(rewriting, at + length, length < wanted ? at + length : to, done);
-      context.disk.write(file, [bytes], at, (problem) =>
-        resume(() => {
-          if (problem === null) next();
-          else if (problem.code === 'ENOSPC')
-            verify(rewriting, bytes.slice(0, Math.min(length, to - at)), at, problem, next);
-          else throw failure(file.path, problem);
-        }),
-      );
-    }),
-  );
+  const [problem] = yield* io((done) => disk.sync(file, done));
+  if (problem !== null) throw failure(part.path, problem);
+  yield* io((done) => disk.close(file, done));
 }
 
-/** Throws `refusal` unless a direct read finds the bytes on the disk. */
-function verify(
-  { context, arenaRef, part }: Rewriting,
-  expected: Uint8Array,
-  at: number,
-  refusal: DiskError,
-  done: () => void,
-): void {
+function* rewritePieces(context: Context<Continuation>, file: DiskFile, part: FilePart, buffer: Uint8Array): Task {
   const { disk } = context;
-  disk.open(part.path, { mode: 'read', direct: true }, (error, file) =>
-    resume(() => {
-      if (file === undefined) throw failure(part.path, error);
-      disk.read(file, arenaRef.bytes.subarray(0, ceilBlock(expected.length)), at, (_problem, count = 0) =>
-        resume(() => {
-          const isStored = count >= expected.length && expected.every((byte, index) => byte === arenaRef.bytes[index]);
-          if (!isStored) throw failure(part.path, refusal);
-          disk.close(file, () => resume(done));
-        }),
-      );
-    }),
-  );
+  for (let at = floorBlock(part.from); at < part.to; ) {
+    const wanted = ceilBlock(Math.min(part.to - at, PIECE_BYTES));
+    const [error, count] = yield* io<number>((done) => disk.read(file, buffer.subarray(0, wanted), at, done));
+    if (error !== null || count === undefined) throw failure(file.path, error);
+    const length = file.direct ? floorBlock(count) : count;
+    if (length === 0) return;
+    const bytes = buffer.subarray(0, length);
+    part.amend?.(bytes, at);
+    const [problem] = yield* io((done) => disk.write(file, [bytes], at, done));
+    if (problem?.code === 'ENOSPC') {
+      const expected = bytes.slice(0, Math.min(length, part.to - at));
+      if (!(yield* isOnDisk(context, part.path, expected, at, buffer))) throw failure(part.path, problem);
+    } else if (problem !== null) throw failure(file.path, problem);
+    if (length < wanted) return;
+    at += length;
+  }
+}
+
+/** Whether a direct read finds the bytes. */
+function* isOnDisk({ disk }: Context<Continuation>, path: string, bytes: Uint8Array, at: number, buffer: Uint8Array) {
+  const [error, file] = yield* io<DiskFile>((done) => disk.open(path, { mode: 'read', direct: true }, done));
+  if (file === undefined) throw failure(path, error);
+  const into = buffer.subarray(0, ceilBlock(bytes.length));
+  const [, count = 0] = yield* io<number>((done) => disk.read(file, into, at, done));
+  const isStored = count >= bytes.length && bytes.every((byte, index) => byte === into[index]);
+  yield* io((done) => disk.close(file, done));
+  return isStored;
 }
 
 function failure(path: string, error: DiskError | null): Error {
