@@ -1,7 +1,7 @@
 /** The topic and group attributes that only RocketMQ has. They are metadata documents, written by mqadmin. */
 
 import { ok } from '../../src/model/faults.ts';
-import type { MetadataDocument } from '../../src/model/metadata/documents.ts';
+import { parsedDocument } from '../../src/model/metadata/documents.ts';
 import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts';
 import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../src/model/rocketmq/options.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
@@ -49,14 +49,8 @@ const GROUP_DEFAULTS: GroupConfig = {
 const NO_ATTRIBUTES: Attributes = {};
 export const FIRST_RETRY_LEVEL = 3;
 
-const parsed = new WeakMap<MetadataDocument, object>();
-
-function read<T>({ session }: Caller, namespace: DocumentNamespace, key: string): T | undefined {
-  const document = session.connection.requestContext.metadata.documents.get(namespace, key);
-  if (document === undefined) return undefined;
-  if (!parsed.has(document)) parsed.set(document, JSON.parse(document.json));
-  return parsed.get(document) as T;
-}
+const read = <T>({ session }: Caller, namespace: DocumentNamespace, key: string): T | undefined =>
+  parsedDocument(session.connection.requestContext.metadata.documents.get(namespace, key));
 
 /** `decide` runs again after a concurrent change. Null deletes the document. */
 export function* writeConfig(

@@ -1,6 +1,6 @@
 /** Registers the gRPC clients of a connection as members of their groups, and puts administrators' questions to them. */
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
-import { jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
+import { jsonResponse } from '../../../src/protocols/rocketmq/fields.ts';
 import { languageOf, VERSION } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupOf, resourceOf, toGrpc, topicOf } from '../../../src/protocols/rocketmq/grpc/messages.ts';
 import {
@@ -115,7 +115,7 @@ export class GrpcClients {
       const { consumer } = this.#session.memberships.get(`consumer:${question.group}`, question.clientId)?.member ?? {};
       const jstack = question.stacks ? (yield* send((nonce) => ({ printStacks: { nonce } }))).stacks?.text : undefined;
       const properties = { PROP_CONSUME_TYPE: consumer?.consumeType, consumerGroup: wireName(question.group) };
-      return { body: jsonBody({ properties, subscriptionSet: consumer?.subscriptions.map(wireSubscription), jstack }) };
+      return jsonResponse({ properties, subscriptionSet: consumer?.subscriptions.map(wireSubscription), jstack });
     }
     const { partition: queueId, offset: queueOffset, timestamp: storedAt } = question.record;
     const stored = fromRecord(question.record);
@@ -124,13 +124,11 @@ export class GrpcClients {
     const message = toGrpc(topic, stored, this.#session.tools.md5(stored.body), system);
     const startedAt = context.monotonic();
     const { status } = yield* send((nonce) => ({ verify: { nonce, message } }));
-    return {
-      body: jsonBody({
-        consumeResult: status?.code === CODE.ok ? 'CR_SUCCESS' : 'CR_LATER',
-        remark: status?.message,
-        spentTimeMills: Math.round(context.monotonic() - startedAt),
-      }),
-    };
+    return jsonResponse({
+      consumeResult: status?.code === CODE.ok ? 'CR_SUCCESS' : 'CR_LATER',
+      remark: status?.message,
+      spentTimeMills: Math.round(context.monotonic() - startedAt),
+    });
   }
 
   /**

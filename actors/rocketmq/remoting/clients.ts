@@ -1,6 +1,6 @@
 /** Heartbeats, member lists, queue assignment and queue locks. */
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
-import { Fields, jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
+import { Fields, jsonResponse } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import {
   groupName,
@@ -106,7 +106,7 @@ export function* consumerIds({ fields, caller, peer }: Exchange): Task<Outgoing>
     const failed = members instanceof RocketmqError;
     if (failed && (retries === 0 || members.kind === 'forbidden')) throw members;
     if (!failed && (retries === 0 || members.some(({ clientId }) => clientId === own)))
-      return { body: jsonBody({ consumerIdList: pullersOf(members) }) };
+      return jsonResponse({ consumerIdList: pullersOf(members) });
     peer.memberships.scheduleRejoin();
     yield* caller.session.sleep(LIST_RETRY_MS);
   }
@@ -127,11 +127,9 @@ export function* allProducers({ caller }: Exchange): Task<Outgoing> {
     version,
     lastUpdateTimestamp: renewedAt,
   });
-  return {
-    body: jsonBody({
-      data: Object.fromEntries(groups.map(([group, members]) => [wireName(group), members.map(rowOf)])),
-    }),
-  };
+  return jsonResponse({
+    data: Object.fromEntries(groups.map(([group, members]) => [wireName(group), members.map(rowOf)])),
+  });
 }
 
 export function* connections({ fields, caller }: Exchange, role: 'consumer' | 'producer'): Task<Outgoing> {
@@ -150,7 +148,7 @@ export function* connections({ fields, caller }: Exchange, role: 'consumer' | 'p
   const subscriptionTable = Object.fromEntries(
     subscriptions.map((one) => [wireName(one.topic), wireSubscription(one)]),
   );
-  return { body: jsonBody({ connectionSet, subscriptionTable, ...mode }) };
+  return jsonResponse({ connectionSet, subscriptionTable, ...mode });
 }
 
 /** Server-side assignment: POP consumers share all queues, and others get them round robin. */
@@ -159,11 +157,10 @@ export function* queryAssignment({ body, caller }: Exchange): Task<Outgoing> {
   const group = groupName(request.text('consumerGroup'));
   caller.require('read', 'group', group);
   const topic = yield* caller.topic(topicName(request.text('topic')), 'read');
-  const assign = (mode: string, ids: number[]): Outgoing => ({
-    body: jsonBody({
+  const assign = (mode: string, ids: number[]): Outgoing =>
+    jsonResponse({
       messageQueueAssignments: ids.map((queueId) => ({ messageQueue: messageQueue(topic.name, queueId), mode })),
-    }),
-  });
+    });
   const queueIds = Array.from({ length: topicConfig(caller, topic).readQueueNums }, (_, index) => index);
   if (request.text('messageModel', '') === 'BROADCASTING') return assign('PULL', queueIds);
   if (groupConfig(caller, group).popTopics.includes(topic.name)) return assign('POP', [-1]);
@@ -192,5 +189,5 @@ export function* lockQueues({ body, caller }: Exchange, type: 'lock' | 'unlock')
     clientId,
     queues: [...queues.keys()],
   });
-  return type === 'lock' ? { body: jsonBody({ lockOKMQSet: granted.map((key) => queues.get(key)) }) } : {};
+  return type === 'lock' ? jsonResponse({ lockOKMQSet: granted.map((key) => queues.get(key)) }) : {};
 }

@@ -3,7 +3,7 @@
 import { quoteShort } from '../../../src/base/text.ts';
 import { LEASE_MS_MAX } from '../../../src/model/queues/queue-settings.ts';
 import { invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/errors.ts';
-import { Fields, INT32_MAX, jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
+import { Fields, INT32_MAX, jsonResponse, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -77,7 +77,7 @@ function describe(caller: Caller, group: string): object {
 export function getGroup({ fields, caller }: Exchange): Outgoing {
   const group = groupName(fields.text('group'));
   caller.require('describe', 'group', group);
-  return { body: jsonBody(describe(caller, group)) };
+  return jsonResponse(describe(caller, group));
 }
 
 /** The groups that have members, offsets, POP state or a configuration. */
@@ -93,7 +93,7 @@ function* visibleGroups(caller: Caller): Task<string[]> {
 
 export function* allGroups({ caller }: Exchange): Task<Outgoing> {
   const rows = (yield* visibleGroups(caller)).map((group) => [wireName(group), describe(caller, group)]);
-  return { body: jsonBody({ subscriptionGroupTable: Object.fromEntries(rows) }) };
+  return jsonResponse({ subscriptionGroupTable: Object.fromEntries(rows) });
 }
 
 export function* groupsOfTopic({ fields, caller }: Exchange): Task<Outgoing> {
@@ -106,7 +106,7 @@ export function* groupsOfTopic({ fields, caller }: Exchange): Task<Outgoing> {
       [...(yield* positionsOf(caller, group)).values()].some(({ topic }) => topic === id)
     )
       groupList.push(wireName(group));
-  return { body: jsonBody({ groupList }) };
+  return jsonResponse({ groupList });
 }
 
 export function* deleteGroup({ fields, caller }: Exchange): Task<Outgoing> {

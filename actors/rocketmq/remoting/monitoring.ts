@@ -3,7 +3,7 @@
 import { quoteShort } from '../../../src/base/text.ts';
 import { GIB } from '../../../src/model/limits.ts';
 import { invalid } from '../../../src/protocols/rocketmq/errors.ts';
-import { jsonBody } from '../../../src/protocols/rocketmq/fields.ts';
+import { jsonResponse } from '../../../src/protocols/rocketmq/fields.ts';
 import { type Outgoing, VERSION } from '../../../src/protocols/rocketmq/frame.ts';
 import { BROKER_NAME, groupName, topicName } from '../../../src/protocols/rocketmq/names.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -78,7 +78,7 @@ export function* brokerStatistics({ fields, caller }: Exchange): Task<Outgoing> 
     tps: rateOf(period, unit),
     avgpt: period[unit] / Math.max(1, period.requests),
   }));
-  return { body: jsonBody({ statsMinute, statsHour, statsDay }) };
+  return jsonResponse({ statsMinute, statsHour, statsDay });
 }
 
 /** Days begin at midnight UTC. */
@@ -142,7 +142,7 @@ export function* runtimeInfo({ caller }: Exchange): Task<Outgoing> {
     putMessageDistributeTime: null,
   };
   const table = Object.fromEntries(Object.entries(figures).map(([name, value]) => [name, String(value)]));
-  return { body: jsonBody({ table }) };
+  return jsonResponse({ table });
 }
 
 /** The settings that have a counterpart in RocketMQ, as a Java properties file. */

@@ -48,37 +48,25 @@ import {
   sendResultOf,
 } from '../sending.ts';
 import { sendHalf } from './half-messages.ts';
-import { type Exchange, memberOf, oneWayFrame, TO_CLIENT } from './peer.ts';
+import { type Exchange, memberOf, oneWayFrame, type Peer, TO_CLIENT } from './peer.ts';
 import { replyTopicOf, TEMPLATE_QUEUES } from './topics.ts';
 
-/** The field names of the two versions of the send header. */
-const V1 = {
-  group: 'producerGroup',
-  topic: 'topic',
-  queues: 'defaultTopicQueueNums',
-  queueId: 'queueId',
-  sysFlag: 'sysFlag',
-  bornAt: 'bornTimestamp',
-  flag: 'flag',
-  properties: 'properties',
-  reconsumeTimes: 'reconsumeTimes',
-  retriesMax: 'maxReconsumeTimes',
-  batch: 'batch',
-};
-const V2: typeof V1 = {
-  group: 'a',
+/** The second version of the send header has short field names. */
+const SHORT_NAMES = {
+  producerGroup: 'a',
   topic: 'b',
-  queues: 'd',
+  defaultTopicQueueNums: 'd',
   queueId: 'e',
   sysFlag: 'f',
-  bornAt: 'g',
+  bornTimestamp: 'g',
   flag: 'h',
   properties: 'i',
   reconsumeTimes: 'j',
-  retriesMax: 'l',
+  maxReconsumeTimes: 'l',
   batch: 'm',
 };
-const namesOf = ({ fields }: Exchange) => (fields.has(V2.topic) ? V2 : V1);
+const LONG_NAMES = Object.fromEntries(Object.keys(SHORT_NAMES).map((name) => [name, name])) as typeof SHORT_NAMES;
+const namesOf = ({ fields }: Exchange) => (fields.has(SHORT_NAMES.topic) ? SHORT_NAMES : LONG_NAMES);
 
 const COMPRESSED = 1;
 /** By bits 8 to 10 of the system flags. */
@@ -100,7 +88,7 @@ function messageOf(exchange: Exchange): RocketMessage {
     body,
     properties: decodeProperties(fields.text(names.properties, '')),
     flag: fields.int32(names.flag, 0),
-    bornAt: fields.count(names.bornAt, 0),
+    bornAt: fields.count(names.bornTimestamp, 0),
     bornHost: peer.remote,
     reconsumeTimes: fields.int32(names.reconsumeTimes, 0),
   };
@@ -114,7 +102,7 @@ export function* send(exchange: Exchange): Task<Outgoing> {
   const topic = yield* caller.topic(
     name,
     'write',
-    Math.min(fields.count(names.queues, 0) || DEFAULT_QUEUES, TEMPLATE_QUEUES),
+    Math.min(fields.count(names.defaultTopicQueueNums, 0) || DEFAULT_QUEUES, TEMPLATE_QUEUES),
   );
   const message = messageOf(exchange);
   return yield* caller.session.holding(message.body.length - exchange.body.length, store(exchange, topic, message));
@@ -129,7 +117,7 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   // An orderly consumer gives up on a message by sending it to the retry topic itself.
   if (
     group !== null &&
-    message.reconsumeTimes >= fields.int32(names.retriesMax, groupConfig(caller, group).retryMaxTimes)
+    message.reconsumeTimes >= fields.int32(names.maxReconsumeTimes, groupConfig(caller, group).retryMaxTimes)
   ) {
     checkProperties(message);
     yield* deadLetter(caller, group, message, 'delivery-limit', [], copiedFrom);
@@ -139,7 +127,7 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
     ? decodeBatch(bufferOf(message.body)).map((part) => ({ ...message, ...part }))
     : [message];
   for (const part of messages) {
-    dropSpentInstructions(part, fields.text(names.group, ''));
+    dropSpentInstructions(part, fields.text(names.producerGroup, ''));
     // A retried message keeps the properties of its first send.
     if (group !== null) part.properties.delete('TRAN_MSG');
   }
@@ -147,7 +135,7 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
   const first = records[0] as AddressedMessage;
   if (copiedFrom !== undefined) records[0] = { ...first, copiedFrom };
   if (messages[0]?.properties.get('TRAN_MSG') === 'true')
-    return yield* sendHalf(exchange, groupName(fields.text(names.group)), messages[0], first);
+    return yield* sendHalf(exchange, groupName(fields.text(names.producerGroup)), messages[0], first);
   const requester = message.properties.get('REPLY_TO_CLIENT');
   if (requester !== undefined && group === null) {
     if (yield* isRequester(exchange, requester, message)) yield* awaitReplies(exchange, requester);
@@ -173,7 +161,8 @@ function* store(exchange: Exchange, topic: Topic, message: RocketMessage): Task<
  * Recognizes a message that a consumer sends to its retry topic itself, so that it is not intercepted again. As in
  * {@link sendBack}, it gets the stored properties. Returns the topic of the original.
  */
-function* restoreOriginal({ caller, peer }: Exchange, group: string, message: RocketMessage): Task<string | undefined> {
+function* restoreOriginal(exchange: Exchange, group: string, message: RocketMessage): Task<string | undefined> {
+  const { caller, peer } = exchange;
   const { plugins } = caller.session.connection.services;
   const sent = message.properties;
   const physical = sent.get(DELIVERED_FROM) ?? '';
@@ -183,7 +172,7 @@ function* restoreOriginal({ caller, peer }: Exchange, group: string, message: Ro
   if (found instanceof RocketmqError) {
     if (found.kind === 'forbidden') return UNVERIFIED_SOURCE;
     if (found.kind !== 'notFound') throw found;
-    const source = yield* topicOfDeleted(caller, peer, BigInt(physical));
+    const source = yield* topicOfDeleted(exchange, BigInt(physical));
     // A user who could disable the plugin gains nothing by a forgery.
     return source === undefined || caller.may('alter', CLUSTER.type, CLUSTER.name) ? source : UNVERIFIED_SOURCE;
   }
@@ -198,11 +187,7 @@ function* restoreOriginal({ caller, peer }: Exchange, group: string, message: Ro
 }
 
 /** Undefined if no message has ever had this offset. */
-function* topicOfDeleted(
-  caller: Exchange['caller'],
-  peer: Exchange['peer'],
-  physical: bigint,
-): Task<string | undefined> {
+function* topicOfDeleted({ caller, peer }: Exchange, physical: bigint): Task<string | undefined> {
   const { log, offset, isWaiting } = splitPhysicalOffset(physical);
   const topic = isWaiting ? undefined : yield* peer.reader.topicOf(caller, log);
   if (topic === undefined) return undefined;
@@ -211,13 +196,7 @@ function* topicOfDeleted(
 }
 
 /** A message that is retried again keeps its first origin. */
-function noteOrigin(
-  peer: Exchange['peer'],
-  group: string,
-  topic: string,
-  physical: bigint,
-  properties: Map<string, string>,
-): void {
+function noteOrigin(peer: Peer, group: string, topic: string, physical: bigint, properties: Map<string, string>): void {
   if (topic !== retryTopic(group)) properties.set('RETRY_TOPIC', wireName(topic));
   if (topic !== retryTopic(group) || !properties.has('ORIGIN_MESSAGE_ID'))
     properties.set('ORIGIN_MESSAGE_ID', offsetMessageId(peer.storeHostHex, physical));
@@ -254,7 +233,7 @@ export function* sendReply(exchange: Exchange): Task<Outgoing> {
   const { body, properties, flag, bornAt, bornHost } = messageOf(exchange);
   const clientId = checkClientId(properties.get('REPLY_TO_CLIENT') ?? '');
   const fields = {
-    producerGroup: exchange.fields.text(names.group, ''),
+    producerGroup: exchange.fields.text(names.producerGroup, ''),
     topic,
     defaultTopic: TEMPLATE_TOPIC,
     defaultTopicQueueNums: DEFAULT_QUEUES,

@@ -5,7 +5,7 @@ import { PARTITIONS_PER_TOPIC_MAX } from '../../../src/model/limits.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import { applyAttributes, parseAttributes, settingsOf } from '../../../src/protocols/rocketmq/attributes.ts';
 import { RocketmqError } from '../../../src/protocols/rocketmq/errors.ts';
-import { jsonBody, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
+import { jsonResponse, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import {
   BROKER_NAME,
@@ -66,32 +66,30 @@ export function* route(exchange: Exchange): Task<Outgoing> {
     })),
   ];
   const brokerDatas = [own, ...spares.map((spare) => ({ ...own, ...spare }))];
-  return { body: jsonBody({ brokerDatas, filterServerTable: {}, queueDatas }) };
+  return jsonResponse({ brokerDatas, filterServerTable: {}, queueDatas });
 }
 
 export function clusterInfo(exchange: Exchange): Outgoing {
   const broker = { ...brokerData(exchange), brokerAddrs: { 0: exchange.peer.storeAddress } };
-  return {
-    body: jsonBody({
-      brokerAddrTable: { [BROKER_NAME]: broker },
-      clusterAddrTable: { [broker.cluster]: [BROKER_NAME] },
-    }),
-  };
+  return jsonResponse({
+    brokerAddrTable: { [BROKER_NAME]: broker },
+    clusterAddrTable: { [broker.cluster]: [BROKER_NAME] },
+  });
 }
 
 /** The client adds the list of the broker at `brokerAddr`. */
 export function nameServerSystemTopics({ peer }: Exchange): Outgoing {
-  return { body: jsonBody({ topicList: [peer.session.options.clusterName], brokerAddr: peer.brokerAddress }) };
+  return jsonResponse({ topicList: [peer.session.options.clusterName], brokerAddr: peer.brokerAddress });
 }
 
 export function brokerSystemTopics({ caller }: Exchange): Outgoing {
   const template = caller.session.options.autoCreate ? [TEMPLATE_TOPIC] : [];
-  return { body: jsonBody({ topicList: [...template, TRACE_TOPIC, replyTopicOf(caller)] }) };
+  return jsonResponse({ topicList: [...template, TRACE_TOPIC, replyTopicOf(caller)] });
 }
 
 export function* listTopics({ caller }: Exchange): Task<Outgoing> {
   const { topics } = yield* caller.call({ call: 'topics' });
-  return { body: jsonBody({ topicList: topics.map(({ name }) => wireName(name)) }) };
+  return jsonResponse({ topicList: topics.map(({ name }) => wireName(name)) });
 }
 
 function describe(caller: Caller, topic: Topic): object {
@@ -100,16 +98,14 @@ function describe(caller: Caller, topic: Topic): object {
 }
 
 export function* getTopicConfig({ fields, caller }: Exchange): Task<Outgoing> {
-  return { body: jsonBody(describe(caller, yield* caller.topic(topicName(fields.text('topic')), 'describe'))) };
+  return jsonResponse(describe(caller, yield* caller.topic(topicName(fields.text('topic')), 'describe')));
 }
 
 export function* allTopicConfigs({ caller }: Exchange): Task<Outgoing> {
   const { topics } = yield* caller.call({ call: 'topics' });
-  return {
-    body: jsonBody({
-      topicConfigTable: Object.fromEntries(topics.map((topic) => [wireName(topic.name), describe(caller, topic)])),
-    }),
-  };
+  return jsonResponse({
+    topicConfigTable: Object.fromEntries(topics.map((topic) => [wireName(topic.name), describe(caller, topic)])),
+  });
 }
 
 /** Partitions are never removed. Lower queue counts only hide them from routes. */

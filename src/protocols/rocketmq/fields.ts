@@ -116,3 +116,5 @@ export function offsetTableBody(
   const others = Object.entries(more).map(([name, value]) => `"${name}":${value},`);
   return Buffer.from(`{${others.join('')}"offsetTable":{${pairs.join()}}}`);
 }
+
+export const jsonResponse = (value: object) => ({ body: jsonBody(value) });
