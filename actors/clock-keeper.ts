@@ -86,11 +86,7 @@ class ClockKeeper implements Actor<Inbox> {
     const context = this.#context;
     if (message.type === 'tick') this.#tick();
     else if (message.type === 'time') this.#received(from.node, message);
-    else if (message.type === 'peersChanged')
-      this.#ask(
-        this.#peers.filter((node) => this.#trusts(node)),
-        false,
-      );
+    else if (message.type === 'peersChanged') this.#ask(this.#peers.filter((node) => this.#trusts(node)));
     else {
       const { time } = context;
       const now = time.now();
@@ -98,7 +94,7 @@ class ClockKeeper implements Actor<Inbox> {
       const reading: Reading = { type: 'time', askedAt: message.askedAt, machine: now + time.skewMs, broker };
       const { oldTime } = time;
       context.reply(from, oldTime[1] > 0 ? { ...reading, oldTime } : reading);
-      if (message.isController) this.#ask([from.node], false);
+      if (message.isController) this.#ask([from.node]);
     }
   }
 
@@ -113,11 +109,7 @@ class ClockKeeper implements Actor<Inbox> {
     else if (isController) {
       this.#steerByMajority();
       this.#ask(this.#peers, true);
-    } else if (!time.isSet)
-      this.#ask(
-        this.#peers.filter((node) => node === cluster.info.controller && this.#trusts(node)),
-        false,
-      );
+    } else if (!time.isSet) this.#ask(this.#peers.filter((node) => node === cluster.info.controller));
     if (time.isSet) this.#report();
     this.#reportOldTime();
     context.after(time.isSet ? TICK_MS : START_TICK_MS, { type: 'tick' });
@@ -132,7 +124,7 @@ class ClockKeeper implements Actor<Inbox> {
     return !this.#context.time.isSet || this.#metadata.cluster.info.controller === node;
   }
 
-  #ask(nodes: readonly NodeId[], isController: boolean): void {
+  #ask(nodes: readonly NodeId[], isController = false): void {
     const context = this.#context;
     const request: AskTime = { type: 'askTime', askedAt: context.monotonic(), isController };
     for (const node of nodes) context.send(onNode(context.node, keeperAddress(node)), request);

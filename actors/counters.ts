@@ -7,49 +7,8 @@ import { OUTAGE_CAUSES } from '../src/model/metadata/health.ts';
 import { queueCounters } from './delivery/counters.ts';
 import { schedulerCounters } from './scheduler/counters.ts';
 
-const connectionCounters = [
-  { name: 'listeners', kind: 'gauge', help: 'Listeners that accept connections.' },
-  ...perProtocol('connections', 'gauge', 'Connections that are open.'),
-  ...perProtocol('connections_accepted', 'counter', 'Connections accepted.'),
-  ...perProtocol(
-    'connections_refused',
-    'counter',
-    'Connections refused because there were too many, or the node was out of service.',
-  ),
-  { name: 'requests', kind: 'counter', help: 'Requests decoded and dispatched.' },
-  { name: 'requests_refused', kind: 'counter', help: 'Requests rejected as a whole with an error.' },
-] as const;
-
-const clockCounters = [
-  { name: 'clock_skew_seconds', kind: 'gauge', help: "How far the machine's clock is ahead of the broker's time." },
-  { name: 'clock_steps', kind: 'counter', help: "Steps of the clock that the broker's time has followed." },
-] as const;
-
-const storageCounters = [
-  { name: 'journal_writes', kind: 'counter', help: 'Write groups written to the journal.' },
-  { name: 'journal_bytes', kind: 'counter', help: 'Bytes written to the journal.' },
-  { name: 'journal_syncs', kind: 'counter', help: 'Fsyncs of the journal.' },
-  { name: 'journal_sync_seconds', kind: 'counter', help: 'Time that the fsyncs of the journal have taken.' },
-  {
-    name: 'disk_write_seconds',
-    kind: 'gauge',
-    help: "Mean duration of the journal's latest fsyncs; 0 after a minute without one.",
-  },
-  { name: 'disk_stall_seconds', kind: 'gauge', help: 'How long the journal has been waiting for a write that hangs.' },
-  { name: 'pack_bytes', kind: 'counter', help: 'Bytes written to packs.' },
-  { name: 'pack_merges', kind: 'counter', help: "Completed merges of a shard's packs into segments." },
-  { name: 'packs', kind: 'gauge', help: 'Packs that have yet to be merged.' },
-  { name: 'packs_size_bytes', kind: 'gauge', help: 'Size of the packs that have yet to be merged.' },
-  { name: 'heap_stored_bytes', kind: 'gauge', help: 'Estimated heap of the state that a restart would load again.' },
-  { name: 'state_records_found', kind: 'counter', help: 'Records that coordinators had to replay when they started.' },
-  { name: 'state_records_replayed', kind: 'counter', help: 'Records that starting coordinators have replayed.' },
-  { name: 'segment_bytes', kind: 'counter', help: 'Bytes written to segments.' },
-  {
-    name: 'disk_free_bytes',
-    kind: 'gauge',
-    help: 'Free bytes on the data disk, as last measured by each shard.',
-  },
-] as const;
+const counter = <Name extends string>(name: Name, help: string) => ({ name, kind: 'counter', help }) as const;
+const gauge = <Name extends string>(name: Name, help: string) => ({ name, kind: 'gauge', help }) as const;
 
 /** Defines one series per protocol. The label name `dialect` is public. */
 function perProtocol<Metric extends string, Kind extends 'gauge' | 'counter'>(
@@ -66,8 +25,8 @@ function perProtocol<Metric extends string, Kind extends 'gauge' | 'counter'>(
   }));
 }
 
-const clusterCounters = [
-  { name: 'cluster_ready', kind: 'gauge', help: '1 while this node is a live member of a cluster and in service.' },
+export const nodeCounters = [
+  gauge('cluster_ready', '1 while this node is a live member of a cluster and in service.'),
   ...OUTAGE_CAUSES.map((cause) => ({
     name: `cluster_node_fault.${cause}` as const,
     metric: 'cluster_node_fault',
@@ -75,77 +34,71 @@ const clusterCounters = [
     kind: 'gauge' as const,
     help: '1 while this node cannot do its job for this reason.',
   })),
-  { name: 'cluster_controller', kind: 'gauge', help: '1 on the controller.' },
-  { name: 'cluster_nodes_unreachable', kind: 'gauge', help: 'Cluster members that this node cannot reach.' },
-  { name: 'replication_requests', kind: 'counter', help: 'Requests sent to other replicas.' },
-  { name: 'replication_bytes', kind: 'counter', help: 'Bytes of batches sent to followers.' },
-  { name: 'replication_recoveries', kind: 'counter', help: 'Leader epochs that partitions began on this node.' },
-  { name: 'replication_truncations', kind: 'counter', help: 'Uncommitted log tails that were discarded.' },
-  { name: 'replication_resets', kind: 'counter', help: 'Replicas that discarded their log to copy it again.' },
-  {
-    name: 'replication_losses',
-    kind: 'counter',
-    help: 'Replicas and metadata logs that were found to have lost data.',
-  },
-  {
-    name: 'replication_set_aside_files',
-    kind: 'gauge',
-    help: 'Files of committed records that the cluster has lost and this node keeps.',
-  },
-  { name: 'replication_repairs', kind: 'counter', help: 'Damaged segments repaired from another replica.' },
-  { name: 'replication_checkpoints', kind: 'counter', help: 'Checkpoints written by replicas.' },
-  { name: 'replication_elections_requested', kind: 'counter', help: 'Requests to replace this node as a leader.' },
-  {
-    name: 'replication_uncommitted_bytes',
-    kind: 'gauge',
-    help: 'Bytes that leaders have appended and not yet committed.',
-  },
-  {
-    name: 'replication_under_replicated_partitions',
-    kind: 'gauge',
-    help: 'Partitions led by this node with a replica out of sync.',
-  },
-] as const;
+  gauge('cluster_controller', '1 on the controller.'),
+  gauge('cluster_nodes_unreachable', 'Cluster members that this node cannot reach.'),
+  counter('replication_requests', 'Requests sent to other replicas.'),
+  counter('replication_bytes', 'Bytes of batches sent to followers.'),
+  counter('replication_recoveries', 'Leader epochs that partitions began on this node.'),
+  counter('replication_truncations', 'Uncommitted log tails that were discarded.'),
+  counter('replication_resets', 'Replicas that discarded their log to copy it again.'),
+  counter('replication_losses', 'Replicas and metadata logs that were found to have lost data.'),
+  gauge('replication_set_aside_files', 'Files of committed records that the cluster has lost and this node keeps.'),
+  counter('replication_repairs', 'Damaged segments repaired from another replica.'),
+  counter('replication_checkpoints', 'Checkpoints written by replicas.'),
+  counter('replication_elections_requested', 'Requests to replace this node as a leader.'),
+  gauge('replication_uncommitted_bytes', 'Bytes that leaders have appended and not yet committed.'),
+  gauge('replication_under_replicated_partitions', 'Partitions led by this node with a replica out of sync.'),
 
-const mqttCounters = [
-  { name: 'mqtt_protocol_errors', kind: 'counter', help: 'MQTT connections closed because of an invalid packet.' },
-  { name: 'mqtt_publishes_refused', kind: 'counter', help: 'MQTT messages and wills that were not stored.' },
-  { name: 'mqtt_denied_dropped', kind: 'counter', help: 'Denied MQTT messages and wills whose client was not told.' },
-  { name: 'rocketmq_one_way_refused', kind: 'counter', help: 'Refused RocketMQ requests that asked for no response.' },
-  {
-    name: 'mqtt_relay_failures',
-    kind: 'counter',
-    help: 'Batches of unstored MQTT messages or events that missed a coordinator.',
-  },
-  { name: 'mqtt_events_lost', kind: 'counter', help: 'Presence events that mqtt.eventsTopic could not take.' },
-  { name: 'mqtt_sessions_moved', kind: 'counter', help: 'MQTT connections that continued at another coordinator.' },
-  { name: 'mqtt_retained_refused', kind: 'counter', help: 'Messages that were not retained because of a limit.' },
-  {
-    name: 'mqtt_messages_skipped',
-    kind: 'counter',
-    help: 'Records without an MQTT name, and deliveries that were too large or not allowed.',
-  },
-  { name: 'mqtt_properties_omitted', kind: 'counter', help: 'Record headers that MQTT could not carry.' },
-] as const;
+  gauge('listeners', 'Listeners that accept connections.'),
+  ...perProtocol('connections', 'gauge', 'Connections that are open.'),
+  ...perProtocol('connections_accepted', 'counter', 'Connections accepted.'),
+  ...perProtocol(
+    'connections_refused',
+    'counter',
+    'Connections refused because there were too many, or the node was out of service.',
+  ),
+  counter('requests', 'Requests decoded and dispatched.'),
+  counter('requests_refused', 'Requests rejected as a whole with an error.'),
 
-const amqpCounters = [
-  { name: 'amqp_connection_errors', kind: 'counter', help: 'AMQP connections closed with an error.' },
-  { name: 'amqp_channel_errors', kind: 'counter', help: 'AMQP channels closed with an error.' },
-  { name: 'amqp_connections_blocked', kind: 'counter', help: 'Times that an AMQP publisher was blocked.' },
-  { name: 'amqp_publishes_refused', kind: 'counter', help: 'AMQP messages that were refused or may not be stored.' },
-  { name: 'amqp_messages_unroutable', kind: 'counter', help: 'AMQP messages that matched no queue.' },
-  { name: 'amqp_properties_omitted', kind: 'counter', help: 'Record headers that AMQP could not carry.' },
-] as const;
+  gauge('clock_skew_seconds', "How far the machine's clock is ahead of the broker's time."),
+  counter('clock_steps', "Steps of the clock that the broker's time has followed."),
 
-export const nodeCounters = [
-  ...clusterCounters,
-  ...connectionCounters,
-  ...clockCounters,
-  ...storageCounters,
+  counter('journal_writes', 'Write groups written to the journal.'),
+  counter('journal_bytes', 'Bytes written to the journal.'),
+  counter('journal_syncs', 'Fsyncs of the journal.'),
+  counter('journal_sync_seconds', 'Time that the fsyncs of the journal have taken.'),
+  gauge('disk_write_seconds', "Mean duration of the journal's latest fsyncs; 0 after a minute without one."),
+  gauge('disk_stall_seconds', 'How long the journal has been waiting for a write that hangs.'),
+  counter('pack_bytes', 'Bytes written to packs.'),
+  counter('pack_merges', "Completed merges of a shard's packs into segments."),
+  gauge('packs', 'Packs that have yet to be merged.'),
+  gauge('packs_size_bytes', 'Size of the packs that have yet to be merged.'),
+  gauge('heap_stored_bytes', 'Estimated heap of the state that a restart would load again.'),
+  counter('state_records_found', 'Records that coordinators had to replay when they started.'),
+  counter('state_records_replayed', 'Records that starting coordinators have replayed.'),
+  counter('segment_bytes', 'Bytes written to segments.'),
+  gauge('disk_free_bytes', 'Free bytes on the data disk, as last measured by each shard.'),
+
   ...schedulerCounters,
   ...queueCounters,
-  ...mqttCounters,
-  ...amqpCounters,
+
+  counter('mqtt_protocol_errors', 'MQTT connections closed because of an invalid packet.'),
+  counter('mqtt_publishes_refused', 'MQTT messages and wills that were not stored.'),
+  counter('mqtt_denied_dropped', 'Denied MQTT messages and wills whose client was not told.'),
+  counter('rocketmq_one_way_refused', 'Refused RocketMQ requests that asked for no response.'),
+  counter('mqtt_relay_failures', 'Batches of unstored MQTT messages or events that missed a coordinator.'),
+  counter('mqtt_events_lost', 'Presence events that mqtt.eventsTopic could not take.'),
+  counter('mqtt_sessions_moved', 'MQTT connections that continued at another coordinator.'),
+  counter('mqtt_retained_refused', 'Messages that were not retained because of a limit.'),
+  counter('mqtt_messages_skipped', 'Records without an MQTT name, and deliveries that were too large or not allowed.'),
+  counter('mqtt_properties_omitted', 'Record headers that MQTT could not carry.'),
+
+  counter('amqp_connection_errors', 'AMQP connections closed with an error.'),
+  counter('amqp_channel_errors', 'AMQP channels closed with an error.'),
+  counter('amqp_connections_blocked', 'Times that an AMQP publisher was blocked.'),
+  counter('amqp_publishes_refused', 'AMQP messages that were refused or may not be stored.'),
+  counter('amqp_messages_unroutable', 'AMQP messages that matched no queue.'),
+  counter('amqp_properties_omitted', 'Record headers that AMQP could not carry.'),
 ];
 
 declare module '../runtime/ports.ts' {

@@ -6,7 +6,6 @@
  */
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
-import { unreachable } from '../src/base/assert.ts';
 import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/core/log/format/paths.ts';
 import { FreeSpace } from '../src/core/log/free-space.ts';
 import { fault } from '../src/model/faults.ts';
@@ -98,17 +97,8 @@ class Janitor implements Actor<Inbox> {
       case 'drain':
         this.#context.stop();
         break;
-      case 'appended':
-      case 'records':
-      case 'ready':
-      case 'found':
-      case 'measured':
-      case 'described':
-      case 'trimmed':
-      case 'producers':
-        throw new Error(`the janitor received an unexpected ${message.type} reply`);
       default:
-        unreachable(message);
+        throw new Error(`the janitor received an unexpected ${message.type} reply`);
     }
   }
 

@@ -68,9 +68,8 @@ export const perShard = { supervision: fromLog, place: onShardOfKey, begins: 'st
 const perShardOnDemand = { supervision: fromLog, place: onShardOfKey, begins: 'demand' } as const;
 const perLog = { supervision: fromLog, place: byNumber, begins: 'demand' } as const;
 
-const transactionKeys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) =>
-  String(FIRST_TRANSACTION_PARTITION + index),
-);
+const transactionKeys = (): string[] =>
+  Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) => String(FIRST_TRANSACTION_PARTITION + index));
 
 /** The factories that are injected, so that their modules can load on first use. */
 export type LazyKinds<Init = NodeInit> = Readonly<
@@ -136,11 +135,9 @@ export function nodeTree<Init extends NodeInit>(
     'plugin-gateway': pluginGateway,
     journal: {
       make: makeJournal,
+      ...perShard,
       supervision: { ...vital, directive: 'escalate' },
-      place: onShardOfKey,
-      begins: 'start',
       gathers: true,
-      keys: everyShard,
       mailboxMax: 65_536,
       stops: 9,
     },
@@ -152,10 +149,9 @@ export function nodeTree<Init extends NodeInit>(
     coordinator: { ...lazy.coordinator, ...perLog, mailboxMax: 16_384, stops: 3 },
     transactions: {
       make: makeTransactions,
-      supervision: fromLog,
-      place: byNumber,
+      ...perLog,
       begins: 'start',
-      keys: () => transactionKeys,
+      keys: transactionKeys,
       mailboxMax: 16_384,
       stops: 3,
     },

@@ -8,6 +8,7 @@ import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import type { EmitMetric } from '../src/model/activity/metrics.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
 import type { ShardTree } from '../src/requests/calls/cluster.ts';
+import { type Continuation, resume } from './messaging/continuation.ts';
 
 export type ShardStatusRequest =
   /** Requests the status; the reply is `counted`. */
@@ -52,15 +53,7 @@ interface Reading {
   readonly busyMs: number;
 }
 
-type Inbox =
-  | ShardStatusRequest
-  | {
-      readonly type: 'space';
-      readonly request: number;
-      readonly from: Address;
-      readonly error: DiskError | null;
-      readonly space: DiskSpace | undefined;
-    };
+type Inbox = ShardStatusRequest | Continuation;
 
 export const shardStatusAddress = (node: Address['node'], shard: number): Address<ShardStatusRequest> => ({
   node,
@@ -113,20 +106,17 @@ class ShardStatusActor implements Actor<Inbox> {
       case 'durations':
         this.#durations = { writeMs: message.writeMs, stallMs: message.stallMs };
         break;
-      case 'count': {
-        const { request } = message;
+      case 'count':
         // A measurement would wait behind the writes that hang.
         if (this.#durations.stallMs > 0 && this.#space !== undefined)
-          this.#reply({ type: 'space', request, from, error: null, space: this.#space });
-        else this.#context.disk.space((error, space) => ({ type: 'space', request, from, error, space }));
+          this.#reply(from, message.request, null, this.#space);
+        else this.#context.disk.space((error, space) => resume(() => this.#reply(from, message.request, error, space)));
         break;
-      }
       case 'describeTree':
         this.#context.reply<ShardTreeReport>(from, { type: 'tree', request: message.request, tree: this.#tree() });
         break;
-      case 'space':
-        this.#space = message.space;
-        this.#reply(message);
+      case 'resume':
+        message.run();
         break;
     }
   }
@@ -146,7 +136,8 @@ class ShardStatusActor implements Actor<Inbox> {
     return { shard: this.#context.shard, actors, kinds, loadPercent: Math.round(100 * this.#load()) };
   }
 
-  #reply({ request, from, error, space }: Extract<Inbox, { readonly type: 'space' }>): void {
+  #reply(to: Address, request: number, error: DiskError | null, space: DiskSpace | undefined): void {
+    this.#space = space;
     const counted: ShardStatusReport = {
       type: 'counted',
       request,
@@ -158,7 +149,7 @@ class ShardStatusActor implements Actor<Inbox> {
       refusingWrites: this.#refusingWrites,
       ...this.#durations,
     };
-    this.#context.reply(from, counted);
+    this.#context.reply(to, counted);
   }
 }
 
