@@ -152,10 +152,8 @@ export interface ClassicReport {
   }[];
 }
 
-export interface InspectedPartitions {
-  readonly topic: TopicId;
+export interface InspectedPartitions extends TopicPartitions {
   readonly name: string;
-  readonly partitions: readonly PartitionIndex[];
 }
 
 export interface InspectedMember {

@@ -75,12 +75,10 @@ export interface DocumentWrite {
  */
 export const ERASE_HISTORY: DocumentWrite = { key: 'erase-history', json: null };
 
-export interface DocumentsRecord {
+export interface DocumentsRecord extends DocumentChanges {
   readonly type: 'documents';
   readonly namespace: string;
   readonly version: number;
-  readonly written: readonly MetadataDocument[];
-  readonly deleted: readonly string[];
 }
 
 /** What turns one version of a namespace into the current one. */

@@ -146,10 +146,7 @@ export interface ChaosOptions extends ChaosApplicationOptions {
 }
 
 export interface ChaosFault {
-  readonly kind:
-    | (typeof CHAOS_SCENARIOS | typeof LINK_SCENARIOS | typeof PROGRAM_SCENARIOS)[number]
-    | 'kill-plugin'
-    | 'rolling-restart';
+  readonly kind: ChaosScenario;
   readonly node: number | null;
   /** The process that was killed, stopped or paused. The program's processes are numbered from 1, in the order of their starts. */
   readonly process?: number;

@@ -1,7 +1,7 @@
 /** What depends on a topic, a queue or a group, and how much of it each dependent has yet to consume. */
 import { groupBy } from '../../base/collections.ts';
 import type { PartitionId, PartitionIndex, TopicId } from '../ids.ts';
-import type { ConsumerKind, Effect, Impact } from './impact.ts';
+import { type ConsumerKind, type Effect, type Impact, noting } from './impact.ts';
 
 /** One consumer, or a set of consumers that is too large to list or that the user may not describe. */
 export interface Dependent {
@@ -136,8 +136,5 @@ export function sumOfImpacts(impacts: readonly Impact[]): Impact {
 export const OPTIONAL_PREVIEW_MS = 8_000;
 
 /** A real run does not depend on its preview. If the preview fails, the run's report says so. */
-export const impactUnknown = ({ message }: { readonly message: string }): Impact => ({
-  deleted: 0,
-  effects: [],
-  notes: [`The messages that are dropped or repeated could not be counted: ${message}.`],
-});
+export const impactUnknown = ({ message }: { readonly message: string }): Impact =>
+  noting(`The messages that are dropped or repeated could not be counted: ${message}.`);
