@@ -254,9 +254,10 @@ export class Apps {
   }
 
   /** Throws what {@link delete} would. */
-  checkDeletion(name: string): void {
+  async checkDeletion(name: string, data: boolean): Promise<void> {
     this.#refuseOwnDeletion(name);
     this.#stored(name);
+    if (data) await checkDataUnprotected(this.#api, name);
   }
 
   #refuseOwnDeletion(name: string): void {

@@ -7,6 +7,7 @@ import type { AclRule } from '../../model/access/access.ts';
 import type { VhostRecord } from '../../model/amqp/management.ts';
 import { appNameOf } from '../../model/budgets/app.ts';
 import { protectedQueue, protectedTopic } from '../../model/operations/protection.ts';
+import { PREVIEWED_TOPICS_MAX } from '../../requests/calls/dependents.ts';
 import type { Api } from '../api.ts';
 import { mapConcurrently } from '../broker.ts';
 import { Management } from '../rabbitmq/management.ts';
@@ -46,10 +47,14 @@ export async function checkDataUnprotected({ broker }: Api, app: string): Promis
   const isGuarded = ({ name, settings }: { name: string; settings: { protected?: boolean } }) =>
     settings.protected && appNameOf(name) === app;
   const consequence = `the data of app ${app} cannot be deleted`;
-  const topic = (await client.call({ call: 'topics' })).topics.find(isGuarded);
+  const own = (await client.call({ call: 'topics' })).topics.filter(({ name }) => appNameOf(name) === app);
+  const topic = own.find(isGuarded);
   if (topic !== undefined) throw CallboardError.from(protectedTopic(topic.name, consequence));
   const queue = (await client.call({ call: 'queueDefinitions' })).definitions.find(isGuarded);
   if (queue !== undefined) throw CallboardError.from(protectedQueue(queue.name, consequence));
+  // Another owner's protected queue may need the app's messages.
+  for (const some of chunks(own, PREVIEWED_TOPICS_MAX))
+    await client.call({ call: 'previewDeleteTopics', names: some.map(({ name }) => name), unchecked: true });
   const management = new Management(client);
   const { topics, documents } = await management.listing();
   const isDeleting = (documents[`vhost/${app}`] as Partial<VhostRecord> | undefined)?.deleting;

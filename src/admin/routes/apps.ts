@@ -195,7 +195,7 @@ export function appRoutes(api: Api): void {
     async ({ session, params: { name }, query: { data, dryRun } }) => {
       const apps = await Apps.load(api, session);
       if (dryRun) {
-        apps.checkDeletion(name);
+        await apps.checkDeletion(name, data);
         const topics = await broker.monitor({ kind: 'topicNames' });
         return { dryRun, impact: data ? await deletionImpact(broker, name, topicsOf(name, topics)) : NO_IMPACT };
       }
