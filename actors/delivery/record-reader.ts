@@ -86,6 +86,8 @@ export class RecordReader implements Participant {
     this.#cache = uncommitted ? cache.uncommitted : cache;
     this.#isolation = uncommitted ? { uncommitted } : undefined;
     this.#shared = SharedReads.of(this.#cache);
+    // A cached gap would make queues skip the records that an undo has brought back.
+    client.topics.onStartMoved = (log) => cache.forget(log);
   }
 
   /** A reader that also returns the records of open and aborted transactions. This one wakes and closes it. */

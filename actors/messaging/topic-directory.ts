@@ -17,6 +17,8 @@ const RETRY_MS = 200;
 
 export class TopicDirectory {
   loaded = false;
+  /** Called for the partitions of a topic whose first records may have been hidden, or shown again by an undo. */
+  onStartMoved: (log: PartitionId) => void = () => {};
   readonly #context: Context<never>;
   readonly #cache: Address<MetadataRequest>;
   readonly #topics = new Map<TopicId, Topic>();
@@ -117,8 +119,10 @@ export class TopicDirectory {
   }
 
   #update(topic: Topic): void {
-    if ((this.#topics.get(topic.id)?.version ?? 0) >= topic.version) return;
+    const before = this.#topics.get(topic.id);
+    if ((before?.version ?? 0) >= topic.version) return;
     this.#topics.set(topic.id, topic);
+    if (before?.shortened || topic.shortened) topic.partitions.forEach(this.onStartMoved);
     this.#notify(false);
   }
 
