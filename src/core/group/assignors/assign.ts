@@ -1,11 +1,12 @@
 /** Selects and runs a server-side assignor. Each partition of a subscribed topic goes to exactly one subscriber. */
 
-import { unreachable } from '../../../base/assert.ts';
 import { ASSIGNORS, type Assignor } from '../record.ts';
 import type { Assignment, Candidate, TopicShape } from './candidates.ts';
 import { assignRange } from './range.ts';
 import { assignRoundRobin } from './round-robin.ts';
 import { assignSticky } from './sticky.ts';
+
+const BY_NAME = { sticky: assignSticky, range: assignRange, roundrobin: assignRoundRobin };
 
 /**
  * @param candidates in the order in which remaining partitions are handed out.
@@ -16,16 +17,7 @@ export function assign(
   candidates: readonly Candidate[],
   topics: readonly TopicShape[],
 ): Assignment {
-  switch (assignor) {
-    case 'sticky':
-      return assignSticky(candidates, topics);
-    case 'range':
-      return assignRange(candidates, topics);
-    case 'roundrobin':
-      return assignRoundRobin(candidates, topics);
-    default:
-      return unreachable(assignor);
-  }
+  return BY_NAME[assignor](candidates, topics);
 }
 
 /** Returns the assignor that most members request. Ties go to the earliest in {@link ASSIGNORS}. */

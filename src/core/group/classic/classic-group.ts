@@ -135,7 +135,7 @@ export class ClassicGroup {
   }
 
   holder(instance: string): string | undefined {
-    return this.#membership.holder(instance);
+    return this.#membership.instances.get(instance);
   }
 
   /** True if a member may be subscribed to the topic. Assumed while no protocol is selected. */
@@ -461,8 +461,8 @@ export interface Shared {
 /** A classic group's members, with its leader, instance ids and supported protocols. */
 class ClassicMembers {
   readonly #shared: Shared;
-  readonly #members = new Map<string, ClassicMember>();
-  readonly #instances = new Map<string, string>();
+  readonly members = new Map<string, ClassicMember>();
+  readonly instances = new Map<string, string>();
   /** Number of members that support each protocol. */
   readonly #known = new Map<string, number>();
   /** Empty if there are no members. */
@@ -472,33 +472,29 @@ class ClassicMembers {
     this.#shared = shared;
   }
 
-  get members(): ReadonlyMap<string, ClassicMember> {
-    return this.#members;
-  }
-
   /** True if every member has a pending JoinGroup request. */
   get complete(): boolean {
-    for (const { joining } of this.#members.values()) if (joining === null) return false;
+    for (const { joining } of this.members.values()) if (joining === null) return false;
     return true;
   }
 
   /** The longest rebalance timeout of any member. */
   get rebalanceMs(): number {
     let most = 0;
-    for (const { rebalanceMs } of this.#members.values()) most = Math.max(most, rebalanceMs);
+    for (const { rebalanceMs } of this.members.values()) most = Math.max(most, rebalanceMs);
     return most;
   }
 
   /** True if `offered` includes a protocol that all members support. */
   agrees(offered: readonly Protocol[]): boolean {
-    return offered.some(({ name }) => (this.#known.get(name) ?? 0) === this.#members.size);
+    return offered.some(({ name }) => (this.#known.get(name) ?? 0) === this.members.size);
   }
 
   /** Each member votes for its preferred protocol among those that all support. Ties go to the one voted for first. */
   vote(): string {
     const votes = new Map<string, number>();
-    for (const { protocols } of this.#members.values()) {
-      const liked = protocols.find(({ name }) => this.#known.get(name) === this.#members.size);
+    for (const { protocols } of this.members.values()) {
+      const liked = protocols.find(({ name }) => this.#known.get(name) === this.members.size);
       if (liked !== undefined) votes.set(liked.name, (votes.get(liked.name) ?? 0) + 1);
     }
     let elected = '';
@@ -506,25 +502,21 @@ class ClassicMembers {
     return elected;
   }
 
-  holder(instance: string): string | undefined {
-    return this.#instances.get(instance);
-  }
-
   add(member: ClassicMember): void {
-    assert(!this.#members.has(member.id), `${member.id} is a member already`);
-    this.#members.set(member.id, member);
+    assert(!this.members.has(member.id), `${member.id} is a member already`);
+    this.members.set(member.id, member);
     this.#shared.charge(bytesOf(member), overheadOf(member));
     this.#count(member.protocols, 1);
-    if (member.instance !== null) this.#instances.set(member.instance, member.id);
+    if (member.instance !== null) this.instances.set(member.instance, member.id);
     if (this.leader === '') this.leader = member.id;
   }
 
   remove(member: ClassicMember): void {
-    this.#members.delete(member.id);
+    this.members.delete(member.id);
     this.#shared.charge(-bytesOf(member), -overheadOf(member));
     this.#count(member.protocols, -1);
-    if (member.instance !== null) this.#instances.delete(member.instance);
-    if (this.leader === member.id) this.leader = this.#members.keys().next().value ?? '';
+    if (member.instance !== null) this.instances.delete(member.instance);
+    if (this.leader === member.id) this.leader = this.members.keys().next().value ?? '';
   }
 
   change(member: ClassicMember, change: Partial<ClassicMember>): void {
@@ -545,8 +537,8 @@ class ClassicMembers {
 
   /** Keeps the leader if it has rejoined, or else picks a member that has. Returns false if none has. */
   elect(): boolean {
-    if ((this.#members.get(this.leader)?.joining ?? null) !== null) return true;
-    for (const { id, joining } of this.#members.values()) {
+    if ((this.members.get(this.leader)?.joining ?? null) !== null) return true;
+    for (const { id, joining } of this.members.values()) {
       if (joining === null) continue;
       this.leader = id;
       return true;

@@ -104,11 +104,7 @@ export const overheadOf = ({ id, instance, client, host, protocols, places }: Cl
 
 /** Compares names, metadata and order. */
 export function sameProtocols(a: readonly ClassicProtocol[], b: readonly ClassicProtocol[]): boolean {
-  return a.length === b.length && a.every((one, index) => one.name === b[index]?.name && same(one, b[index]));
-}
-
-function same(a: ClassicProtocol, b: ClassicProtocol): boolean {
-  if (a.metadata.length !== b.metadata.length) return false;
-  for (let at = 0; at < a.metadata.length; at++) if (a.metadata[at] !== b.metadata[at]) return false;
-  return true;
+  const isSame = ({ name, metadata }: ClassicProtocol, index: number): boolean =>
+    name === b[index]?.name && Buffer.compare(metadata, b[index].metadata) === 0;
+  return a.length === b.length && a.every(isSame);
 }

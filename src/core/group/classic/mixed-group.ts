@@ -165,12 +165,6 @@ export function leaving(group: Group, named: MemberIdentity): Result<Member> {
   return failed('UNKNOWN_MEMBER', `${group.name} has no member with instance id ${named.instance}`);
 }
 
-function findClassicMember(group: Group, named: MemberIdentity): Result<Member> {
-  const found = memberOf(group, named);
-  if (!found.ok || isClassicMember(found.value)) return found;
-  return failed('UNKNOWN_MEMBER', `group ${group.name} has no classic member ${named.member}`);
-}
-
 function memberOf(group: Group, { member: id, instance }: MemberIdentity): Result<Member> {
   const holder = instance === undefined ? undefined : group.holder(instance);
   if (holder !== undefined && holder.id !== id)
@@ -182,7 +176,9 @@ function memberOf(group: Group, { member: id, instance }: MemberIdentity): Resul
 }
 
 function findInGeneration(group: Group, request: InGeneration): Result<Member> {
-  const found = findClassicMember(group, request);
+  const found = memberOf(group, request);
+  if (found.ok && !isClassicMember(found.value))
+    return failed('UNKNOWN_MEMBER', `group ${group.name} has no classic member ${request.member}`);
   if (!found.ok || found.value.epoch === request.generation) return found;
   return failed(
     'ILLEGAL_GENERATION',

@@ -59,16 +59,12 @@ export interface ClientInfo {
 export function* handleHeartbeat(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
   const error = check(request) ?? checkPattern(groups.get(request.group), topics, request);
   if (error !== null) return error;
-  switch (request.epoch) {
-    case JOIN:
-      return yield* join(groups, topics, request, clientInfo);
-    case LEAVE:
-      return yield* leave(groups, topics, request);
-    case LEAVE_TEMPORARILY:
-      return yield* leaveTemporarily(groups, topics, request);
-    default:
-      return yield* report(groups, topics, request, clientInfo);
-  }
+  if (request.epoch === JOIN) return yield* join(groups, topics, request, clientInfo);
+  const found = find(groups, request);
+  if (!('group' in found)) return found;
+  if (request.epoch === LEAVE) return yield* expel(groups, topics, found.group, [request.member]);
+  if (request.epoch === LEAVE_TEMPORARILY) return yield* leaveTemporarily(groups, topics, found);
+  return yield* report(groups, topics, found, request, clientInfo);
 }
 
 /** Removes members and recomputes the target assignment. */
@@ -203,35 +199,23 @@ function subscribe(request: Heartbeat, { client, host, principal }: ClientInfo, 
 
 // ---- leave
 
-function* leave(groups: Groups, topics: Topics, request: Heartbeat): Steps {
-  const found = find(groups, request);
-  if (!('group' in found)) return found;
-  return yield* expel(groups, topics, found.group, [request.member]);
-}
-
-function* leaveTemporarily(groups: Groups, topics: Topics, request: Heartbeat): Steps {
-  const found = find(groups, request);
-  if (!('group' in found)) return found;
-  const { group, member } = found;
+function* leaveTemporarily(groups: Groups, topics: Topics, { group, member }: Found): Steps {
   if (member.subscription.instance === null)
-    return fault('INVALID_REQUEST', `${request.member} is not a static member; leave with epoch ${LEAVE}`);
+    return fault('INVALID_REQUEST', `${member.id} is not a static member; leave with epoch ${LEAVE}`);
   if (!member.away) yield { group: group.name, type: 'away', member: member.id };
   return yield* refreshGroup(groups, topics, group.name);
 }
 
 // ---- regular heartbeats
 
-function* report(groups: Groups, topics: Topics, request: Heartbeat, clientInfo: ClientInfo): Steps {
-  const found = find(groups, request);
-  if (!('group' in found)) return found;
-  const { group, member } = found;
+function* report(groups: Groups, topics: Topics, { group, member }: Found, request: Heartbeat, who: ClientInfo): Steps {
   const owned = request.owned === undefined ? undefined : fromTopicPartitions(request.owned);
   const stale = checkEpoch(member, request, owned);
   if (stale !== null) return stale;
-  if (changes(request, member, clientInfo)) {
+  if (changes(request, member, who)) {
     const full = groups.checkMemory(group.name);
     if (full !== null) return full;
-    const subscription = subscribe(request, clientInfo, member.subscription);
+    const subscription = subscribe(request, who, member.subscription);
     yield { group: group.name, type: 'member', member: member.id, subscription, replaces: null };
   }
   if (group.stale) yield* refreshGroup(groups, topics, group.name);
@@ -260,7 +244,9 @@ function changes(request: Heartbeat, { subscription }: Member, { principal }: Cl
   return request.rebalanceMs !== undefined && request.rebalanceMs !== subscription.rebalanceMs;
 }
 
-function find(groups: Groups, request: Heartbeat): { readonly group: Group; readonly member: Member } | Fault {
+type Found = { readonly group: Group; readonly member: Member };
+
+function find(groups: Groups, request: Heartbeat): Found | Fault {
   const group = groups.get(request.group);
   const member = group?.members.get(request.member);
   if (group !== undefined && member !== undefined && !isClassicMember(member)) return { group, member };

@@ -12,6 +12,7 @@ import { KIB, MIB } from '../../../model/limits.ts';
 import { BATCH_HEADER_BYTES, stampBatch } from '../../../records/batch.ts';
 import { BatchBuilder } from '../../../records/batch-builder.ts';
 import { epochMarkerBatch } from '../../../records/control.ts';
+import { totalLength } from '../../../records/payload.ts';
 import type { Generation } from '../generation.ts';
 import type { Groups } from '../groups.ts';
 import type { Change, OffsetsFeed } from './feed.ts';
@@ -93,7 +94,7 @@ function recordOf(change: Change, groups: Groups): FeedRecord | null {
   const generation = groups.get(group)?.generation;
   if (generation?.number !== change.generation) return null;
   const fields = generationFields(generation, change.at);
-  return lengthOf(fields) > GENERATION_BYTES_MAX ? null : { key, value: join(fields) };
+  return totalLength(fields) > GENERATION_BYTES_MAX ? null : { key, value: join(fields) };
 }
 
 function generationFields({ protocolType, number, protocol, leader, members }: Generation, at: number): Uint8Array[] {
@@ -131,5 +132,3 @@ function string(text: string | null): Uint8Array {
   writeUtf8(bytes, 2, text, length);
   return bytes;
 }
-
-const lengthOf = (parts: readonly Uint8Array[]): number => parts.reduce((sum, { length }) => sum + length, 0);

@@ -13,7 +13,7 @@ import { entryOf, type Group, isClassicMember, type Member } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { packPartitions, partitionKey } from '../partition-sets.ts';
 import type { CommittedEntry } from '../record.ts';
-import { type CommitDecision, capacityCheck, offsetsRecord } from './offsets.ts';
+import { type CommitDecision, capacityCheck, offsetsRecord, unknownPartition } from './offsets.ts';
 
 /** The current time in ms: `now` is monotonic, `at` is Unix time. */
 export interface Moment {
@@ -128,11 +128,6 @@ function inThisGeneration(groups: Groups, request: KafkaCommit, now: number): Fa
   member.dueAt = now + member.sessionMs;
   if (classicGroup.phase !== 'completing') return null;
   return fault('REBALANCE_IN_PROGRESS', `group ${request.group} is being rebalanced`);
-}
-
-function unknownPartition(topic: TopicId, known: ReturnType<Topics['byId']>): Fault {
-  if (known === undefined) return fault('UNKNOWN_TOPIC', `topic ${topic} does not exist`);
-  return fault('UNKNOWN_PARTITION', `topic ${known.name} has ${known.partitions} partitions`);
 }
 
 function checkPart(topics: Topics, part: KafkaCommit['offsets'][number]): Fault | null {

@@ -197,13 +197,16 @@ function committer(groups: Groups, group: Group | undefined, request: Commit): R
   return ok(member);
 }
 
+export function unknownPartition(topic: TopicId, known: ReturnType<Topics['byId']>): Fault {
+  if (known === undefined) return fault('UNKNOWN_TOPIC', `topic ${topic} does not exist`);
+  return fault('UNKNOWN_PARTITION', `topic ${known.name} has ${known.partitions} partitions`);
+}
+
 type Part = Commit['offsets'][number];
 
 function checkPart(topics: Topics, member: Member | null, group: Group | undefined, part: Part): Fault | null {
   const topic = topics.byId(part.topic);
-  if (topic === undefined) return fault('UNKNOWN_TOPIC', `topic ${part.topic} does not exist`);
-  if (part.partition >= topic.partitions)
-    return fault('UNKNOWN_PARTITION', `topic ${topic.name} has ${topic.partitions} partitions`);
+  if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(part.topic, topic);
   if (!Number.isSafeInteger(part.offset) || part.offset < 0)
     return fault('INVALID_REQUEST', `offset must be a non-negative integer, got ${part.offset}`);
   if ((part.metadata?.length ?? 0) > COMMIT_METADATA_CHARS_MAX)
