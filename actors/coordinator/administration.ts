@@ -1,7 +1,6 @@
 /** The coordinator's admin requests: list, describe, configure and delete groups, and reset their offsets. */
 
 import type { Context } from '../../runtime/actor.ts';
-import { unreachable } from '../../src/base/assert.ts';
 import { summaries } from '../../src/core/group/describe.ts';
 import { Group } from '../../src/core/group/group.ts';
 import { inspect } from '../../src/core/group/inspect.ts';
@@ -9,6 +8,7 @@ import { emptyGroup } from '../../src/core/group/offsets/offsets.ts';
 import { offsetBytes } from '../../src/core/group/offsets/pending.ts';
 import { partitionKey, topicOf } from '../../src/core/group/partition-sets.ts';
 import { alterSettings } from '../../src/core/group/settings.ts';
+import type { Allowance } from '../../src/model/access/access.ts';
 import { componentsOf } from '../../src/model/components/components.ts';
 import { resetMetadata } from '../../src/model/components/ownership.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -16,21 +16,25 @@ import type { GroupTime } from '../../src/model/groups/group-settings.ts';
 import { mirrorNamed } from '../../src/model/mirror/documents.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { groupBacklogs } from './backlogs.ts';
+import type { GroupReply } from './contract.ts';
 import type { GroupLog } from './log.ts';
 import { PartitionQueries } from './partition-queries.ts';
 import type { CoordinatorState, Incoming } from './parts.ts';
 import { describeGroup } from './report.ts';
 import { planReset } from './reset.ts';
 
-type Ask =
-  | RequestOf<'groups'>
-  | RequestOf<'describeGroup'>
-  | RequestOf<'inspectGroup'>
-  | RequestOf<'resetGroup'>
-  | RequestOf<'deleteGroup'>
-  | RequestOf<'groupSettings'>
-  | RequestOf<'alteredGroups'>
-  | RequestOf<'alterGroup'>;
+type Ask = RequestOf<
+  | 'groups'
+  | 'describeGroup'
+  | 'inspectGroup'
+  | 'resetGroup'
+  | 'deleteGroup'
+  | 'groupSettings'
+  | 'alteredGroups'
+  | 'alterGroup'
+>;
+
+const unknownGroup = (name: string): Fault => fault('UNKNOWN_GROUP', `group ${name} does not exist`);
 
 export class GroupAdministration {
   readonly #context: Context<never>;
@@ -47,38 +51,33 @@ export class GroupAdministration {
     this.queries = new PartitionQueries(context, state.metadata);
   }
 
-  reset(): void {
-    this.queries.reset();
+  serve({ ask, ...incoming }: Incoming<Ask>): void {
+    if (ask.call === 'describeGroup') this.#describe({ ...incoming, ask });
+    else if (ask.call === 'resetGroup') this.#reset({ ...incoming, ask });
+    else this.#log.respond(incoming, this.#answer(ask, incoming.allowance));
   }
 
-  serve({ ask, ...incoming }: Incoming<Ask>): void {
+  /** Serves the requests that need not query partitions. */
+  #answer(ask: Exclude<Ask, RequestOf<'describeGroup' | 'resetGroup'>>, allowance?: Allowance): GroupReply | Fault {
+    const { groups, topics } = this.#state;
     switch (ask.call) {
       case 'groups':
-        this.#log.respond(incoming, this.#list(ask));
-        break;
-      case 'describeGroup':
-        this.#describe({ ...incoming, ask });
-        break;
-      case 'inspectGroup':
-        this.#inspect({ ...incoming, ask });
-        break;
-      case 'resetGroup':
-        this.#reset({ ...incoming, ask });
-        break;
+        return this.#list(ask);
+      case 'inspectGroup': {
+        const report = inspect(groups, topics, ask.group);
+        return report === undefined ? unknownGroup(ask.group) : { call: ask.call, report };
+      }
       case 'deleteGroup':
-        this.#delete({ ...incoming, ask });
-        break;
-      case 'groupSettings':
-        this.#settings({ ...incoming, ask });
-        break;
+        return this.#delete(ask) ?? { call: ask.call, group: ask.group };
+      // Also works for unknown groups, because settings can be made before a group exists.
+      case 'groupSettings': {
+        const own = Object.keys(groups.settingsOf(ask.group)) as GroupTime[];
+        return { call: ask.call, inForce: groups.timesOf(ask.group), own };
+      }
       case 'alteredGroups':
-        this.#log.respond(incoming, { call: 'alteredGroups', groups: [...this.#state.groups.withSettings.keys()] });
-        break;
+        return { call: ask.call, groups: [...groups.withSettings.keys()] };
       case 'alterGroup':
-        this.#alter({ ...incoming, ask });
-        break;
-      default:
-        unreachable(ask);
+        return this.#alter(ask, allowance) ?? { call: ask.call };
     }
   }
 
@@ -98,12 +97,6 @@ export class GroupAdministration {
     };
   }
 
-  #inspect(incoming: Incoming<RequestOf<'inspectGroup'>>): void {
-    const report = inspect(this.#state.groups, this.#state.topics, incoming.ask.group);
-    if (report !== undefined) this.#log.respond(incoming, { call: 'inspectGroup', report });
-    else this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
-  }
-
   noteUser(ask: { readonly group: string; readonly member: string }, user: string): void {
     const member = this.#member(ask.group, ask.member);
     if (member !== undefined) this.#users.set(member, user);
@@ -120,7 +113,7 @@ export class GroupAdministration {
     // A classic group has no persisted state until its first join phase completes, and a POP group may never have any.
     const group = this.#state.groups.get(name) ?? (classicGroup || popped ? new Group(name) : undefined);
     if (group === undefined) {
-      this.#log.refuse(incoming, fault('UNKNOWN_GROUP', `group ${incoming.ask.group} does not exist`));
+      this.#log.respond(incoming, unknownGroup(name));
       return;
     }
     const userOf = (id: string) => this.#users.get(this.#member(name, id) ?? {});
@@ -140,7 +133,7 @@ export class GroupAdministration {
   #reset(incoming: Incoming<RequestOf<'resetGroup'>>): void {
     const group = this.#groupToReset(incoming.ask);
     if (!group.ok) {
-      this.#log.refuse(incoming, group.fault);
+      this.#log.respond(incoming, group.fault);
       return;
     }
     const { places, dryRun } = incoming.ask;
@@ -149,7 +142,7 @@ export class GroupAdministration {
       // Members may have joined while the partitions were queried.
       const still = this.#groupToReset(incoming.ask);
       if (!still.ok) {
-        this.#log.refuse(incoming, still.fault);
+        this.#log.respond(incoming, still.fault);
         return;
       }
       const { committedAt, metadata } = this.#state;
@@ -161,17 +154,14 @@ export class GroupAdministration {
           ? null
           : (this.#state.groups.checkGrowth(added.length * offsetBytes(''), 'OFFSETS_FULL', 'more offsets') ??
             this.#log.propose([record]));
-      if (refused !== null) this.#log.refuse(incoming, refused);
-      else this.#log.respond(incoming, { call: 'resetGroup', parts });
+      this.#log.respond(incoming, refused ?? { call: 'resetGroup', parts });
     });
   }
 
-  #delete(incoming: Incoming<RequestOf<'deleteGroup'>>): void {
-    const group = emptyGroup(this.#state.groups, incoming.ask.group);
-    let refused = group.ok ? this.#rehearsalRefusal(group.value) : group.fault;
-    if (!incoming.ask.validateOnly) refused ??= this.#log.propose([{ group: incoming.ask.group, type: 'deleted' }]);
-    if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.respond(incoming, { call: 'deleteGroup', group: incoming.ask.group });
+  #delete({ group: name, validateOnly }: RequestOf<'deleteGroup'>): Fault | null {
+    const group = emptyGroup(this.#state.groups, name);
+    const refused = group.ok ? this.#rehearsalRefusal(group.value) : group.fault;
+    return refused ?? (validateOnly ? null : this.#log.propose([{ group: name, type: 'deleted' }]));
   }
 
   /** A mirror keeps the offsets from before its rehearsal in the group, under hidden topics. */
@@ -188,23 +178,13 @@ export class GroupAdministration {
     return null;
   }
 
-  /** Also works for unknown groups, because settings can be made before a group exists. */
-  #settings(incoming: Incoming<RequestOf<'groupSettings'>>): void {
+  #alter({ group, change, validateOnly }: RequestOf<'alterGroup'>, allowance?: Allowance): Fault | null {
     const { groups } = this.#state;
-    const { group } = incoming.ask;
-    const own = Object.keys(groups.settingsOf(group)) as GroupTime[];
-    this.#log.respond(incoming, { call: 'groupSettings', inForce: groups.timesOf(group), own });
-  }
-
-  #alter(incoming: Incoming<RequestOf<'alterGroup'>>): void {
-    const { group, change, validateOnly } = incoming.ask;
-    const { groups } = this.#state;
-    const record = alterSettings(groups, group, change, incoming.allowance);
-    const isAltered = record.ok && record.value !== null && !validateOnly;
-    const refused = isAltered ? this.#log.propose([record.value]) : record.ok ? null : record.fault;
-    if (isAltered && refused === null && groups.withSettings.has(group))
-      groups.attributeSettings(group, incoming.allowance?.user);
-    if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.respond(incoming, { call: 'alterGroup' });
+    const record = alterSettings(groups, group, change, allowance);
+    if (!record.ok) return record.fault;
+    if (record.value === null || validateOnly) return null;
+    const refused = this.#log.propose([record.value]);
+    if (refused === null && groups.withSettings.has(group)) groups.attributeSettings(group, allowance?.user);
+    return refused;
   }
 }

@@ -44,8 +44,7 @@ export class ClassicCalls {
   /** Works while the log is not writable, so that a full disk does not expire sessions. */
   keepAlive(incoming: Incoming<RequestOf<'keepAlive'>>): void {
     const refused = keepAlive(this.#state.groups, incoming.ask, this.#state.now);
-    if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.respond(incoming, { call: 'keepAlive' });
+    this.#log.respond(incoming, refused ?? { call: 'keepAlive' });
   }
 
   leave(incoming: Incoming<RequestOf<'leaveGroup'>>): void {
@@ -56,8 +55,7 @@ export class ClassicCalls {
         ? leave(this.#state.groups, group, members, this.#state.now)
         : ({ ok: false, fault: refusal } as const);
     this.#runEffects(group);
-    if (left.ok) this.#log.respond(incoming, { call: 'leaveGroup', members: left.value });
-    else this.#log.refuse(incoming, left.fault);
+    this.#log.respond(incoming, left.ok ? { call: 'leaveGroup', members: left.value } : left.fault);
   }
 
   /** Clears a group's classic state after an upgrade to KIP-848. Waiting members must rejoin. */
@@ -97,7 +95,7 @@ export class ClassicCalls {
     const refused = this.#log.refusal ?? step(request);
     if (refused !== null) {
       this.#waiting.delete(request);
-      this.#log.refuse(incoming, refused);
+      this.#log.respond(incoming, refused);
     }
     this.#runEffects(incoming.ask.group);
   }
@@ -124,7 +122,7 @@ export class ClassicCalls {
         this.#log.respond(this.#take(effect.request), { call: 'syncGroup', ...effect.synced });
         break;
       case 'refused':
-        this.#log.refuse(this.#take(effect.request), effect.fault);
+        this.#log.respond(this.#take(effect.request), effect.fault);
         break;
       default:
         unreachable(effect);

@@ -98,7 +98,7 @@ export class CommittedOffsets {
     const invalidMember = checkOffsetFetch(groups, incoming.ask);
     const group = groups.get(incoming.ask.group);
     const checks = group === undefined ? [] : this.#checksFor(group, keysOf(incoming, group));
-    if (invalidMember !== null) this.#log.refuse(incoming, invalidMember);
+    if (invalidMember !== null) this.#log.respond(incoming, invalidMember);
     else if (checks.length === 0) this.#respond(incoming);
     else
       this.#queries.ask(
@@ -144,11 +144,10 @@ export class CommittedOffsets {
         ]);
     }
     const refused = offsets.length === 0 ? null : this.#rewind(name, offsets);
-    const invalidMember = checkOffsetFetch(this.#state.groups, incoming.ask);
-    if (refused !== null) this.#log.refuse(incoming, refused);
-    else if (invalidMember !== null) this.#log.refuse(incoming, invalidMember);
+    const failure = refused ?? checkOffsetFetch(this.#state.groups, incoming.ask);
+    if (failure !== null) this.#log.respond(incoming, failure);
     // OVERLOADED maps to COORDINATOR_LOAD_IN_PROGRESS, which older Kafka consumers retry on OffsetFetch.
-    else if (waits) this.#log.refuse(incoming, fault('OVERLOADED', `partitions that ${name} has read are starting`));
+    else if (waits) this.#log.respond(incoming, fault('OVERLOADED', `partitions that ${name} has read are starting`));
     else this.#respond(incoming);
   }
 

@@ -167,7 +167,7 @@ class Coordinator implements Actor<Inbox>, StateMachine<GroupRecord> {
         this.#calls.topicChanged(message.topic);
         break;
       case 'transacted':
-        this.#calls.transacted(message);
+        this.#calls.transactions.transacted(message);
         break;
       case 'topicGone':
         this.#calls.topicGone(message.topic);

@@ -17,7 +17,7 @@ import {
 } from '../../src/core/group/consumer/heartbeat.ts';
 import { dependsOnRights, wants } from '../../src/core/group/consumer/reconcile.ts';
 import { overdue, touch } from '../../src/core/group/consumer/timeouts.ts';
-import type { Group, Member } from '../../src/core/group/group.ts';
+import type { Group } from '../../src/core/group/group.ts';
 import { Groups, type Migration } from '../../src/core/group/groups.ts';
 import { evictUnused, expire } from '../../src/core/group/offsets/expiry.ts';
 import {
@@ -37,6 +37,7 @@ import {
 } from '../../src/core/group/offsets/offsets.ts';
 import { type PartitionKey, partitionOf, topicOf } from '../../src/core/group/partition-sets.ts';
 import type { GroupRecord } from '../../src/core/group/record.ts';
+import { ShareGroups } from '../../src/core/group/share-groups.ts';
 import type { Allowance } from '../../src/model/access/access.ts';
 import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { componentsOf } from '../../src/model/components/components.ts';
@@ -50,7 +51,6 @@ import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { WithMetadata } from '../messaging/leaders.ts';
 import type { ConnectionSecurity } from '../requests/security.ts';
 import type { StateLog } from '../state/log.ts';
-import type { TransactionsResponse } from '../transactions/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { GroupAdministration } from './administration.ts';
 import { ClassicCalls } from './classic-calls.ts';
@@ -61,7 +61,7 @@ import { GroupLog } from './log.ts';
 import { MixedGroupCalls } from './mixed-group-calls.ts';
 import type { Incoming } from './parts.ts';
 import { RunningTime } from './running-time.ts';
-import { ShareCalls } from './share-calls.ts';
+import { serveShareCall } from './share-calls.ts';
 import { GroupTopics } from './topics.ts';
 import { GroupTransactions } from './transactions.ts';
 
@@ -98,7 +98,7 @@ export class GroupCalls {
   readonly #rules: GroupRules;
   readonly #mixed: MixedGroupCalls;
   readonly #administration: GroupAdministration;
-  readonly #transactions: GroupTransactions;
+  readonly transactions: GroupTransactions;
   readonly #committed: CommittedOffsets;
   readonly #time: RunningTime;
   #groups: Groups;
@@ -106,7 +106,7 @@ export class GroupCalls {
   #unscanned: Iterator<Group> | null = null;
   #tickedAt = 0;
   #heartbeats: Heartbeats;
-  #shares: ShareCalls;
+  #shares: ShareGroups;
   topics = new GroupTopics([]);
   readonly metadata: ShardMetadata;
   readonly security: ConnectionSecurity;
@@ -122,11 +122,11 @@ export class GroupCalls {
     this.#rules = rules;
     this.#groups = emptyGroups(rules);
     this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
-    this.#shares = new ShareCalls(this, this.#rules.metadata);
+    this.#shares = new ShareGroups(this.#groups);
     this.#classic = new ClassicCalls(context, this.#log, this);
     this.#mixed = new MixedGroupCalls(context, this.#log, this);
     this.#administration = new GroupAdministration(context, this.#log, this);
-    this.#transactions = new GroupTransactions(context, this.#log, this);
+    this.transactions = new GroupTransactions(context, this.#log, this);
     this.#committed = new CommittedOffsets(context, this.#log, this, this.#administration.queries);
   }
 
@@ -147,7 +147,7 @@ export class GroupCalls {
   /** True while there are deadlines that need `tick` calls. */
   get waits(): boolean {
     const { classicGroups: barriers, occupied } = this.#groups;
-    return this.#transactions.busy || this.#heartbeats.size > 0 || occupied.size > 0 || barriers.size > 0;
+    return this.transactions.busy || this.#heartbeats.size > 0 || occupied.size > 0 || barriers.size > 0;
   }
 
   /** Time until the next session or classic rebalance deadline has passed; Infinity if there is none. */
@@ -170,21 +170,21 @@ export class GroupCalls {
   reset(): void {
     this.refuseHeld(fault('UNAVAILABLE', 'the group coordinator is reloading its state'));
     // Finish queries before clearing the groups, or a pending offset reset would fail with UNKNOWN_GROUP.
-    this.#administration.reset();
+    this.#administration.queries.reset();
     this.#groups.dispose();
     this.#unscanned = null;
     this.#groups = emptyGroups(this.#rules);
     this.#heartbeats = new Heartbeats(this.#groups, this.#rules.metadata);
-    this.#shares = new ShareCalls(this, this.#rules.metadata);
+    this.#shares = new ShareGroups(this.#groups);
   }
 
   refuseHeld(reason: Fault): void {
     for (const held of this.#heartbeats.all()) {
       this.#heartbeats.take(held.ask.group, held.member.id);
-      this.#log.refuse(held, reason);
+      this.#log.respond(held, reason);
     }
     this.#classic.refuseHeld(reason);
-    this.#transactions.refuseHeld(reason);
+    this.transactions.refuseHeld(reason);
   }
 
   serve({ request, ask, client, host, principal, allowance, openedAt }: CoordinatorRequest, from: Address): void {
@@ -192,7 +192,7 @@ export class GroupCalls {
     const mayCreate = allowance !== undefined && 'group' in ask && ask.call !== 'alterGroup';
     const exceeded = mayCreate ? this.#checkShare(ask.group, allowance) : null;
     if (exceeded !== null) {
-      this.#log.refuse({ request, from }, exceeded);
+      this.#log.respond({ request, from }, exceeded);
       return;
     }
     switch (ask.call) {
@@ -209,9 +209,8 @@ export class GroupCalls {
         break;
       case 'shareHeartbeat':
       case 'describeShareGroup': {
-        const reply = this.#shares.serve(ask, { client, host }, this.#context.monotonic());
-        if (reply.ok) this.#log.respond({ request, from }, reply.value);
-        else this.#log.refuse({ request, from }, reply.fault);
+        const reply = serveShareCall(this, this.#shares, ask, { client, host }, this.#context.monotonic());
+        this.#log.respond({ request, from }, reply.ok ? reply.value : reply.fault);
         break;
       }
       case 'commitOffsets':
@@ -221,10 +220,10 @@ export class GroupCalls {
         this.#log.decided({ request, from }, 'dropOffsets', this.#dropOffsets(ask));
         break;
       case 'commitInTransaction':
-        this.#transactions.commit({ request, ask, from }, openedAt);
+        this.transactions.commit({ request, ask, from }, openedAt);
         break;
       case 'settleOffsets':
-        this.#transactions.settle({ request, ask, from });
+        this.transactions.settle({ request, ask, from });
         break;
       case 'commit':
         this.#commit({ request, ask, from });
@@ -326,10 +325,6 @@ export class GroupCalls {
     if (member !== null) this.#classic.join({ ...incoming, ask: { ...incoming.ask, member } }, who);
   }
 
-  transacted(response: TransactionsResponse): void {
-    this.#transactions.transacted(response);
-  }
-
   // ---- replay, topic changes and timers
 
   /** Rebuilds in-memory state after a replay. Classic members get fresh sessions. */
@@ -424,7 +419,7 @@ export class GroupCalls {
 
   tick(): void {
     this.#tickedAt = this.now;
-    this.#transactions.tick();
+    this.transactions.tick();
     if (this.#log.refusal === null) {
       for (const group of [...this.#groups.occupied]) this.#expelOverdue(group);
       this.#classic.tick();
@@ -473,23 +468,25 @@ export class GroupCalls {
     const incoming = this.#withMemberId(received);
     const { ask } = incoming;
     if (this.#mayBeStale(incoming, openedAt)) {
-      this.#log.refuse(
+      this.#log.respond(
         incoming,
         fault('OVERLOADED', 'the member has since used a newer connection; retry the request'),
       );
       return;
     }
-    this.#supersede(ask.group, ask.member);
+    // Only one heartbeat of a member may be pending.
+    const superseded = this.#heartbeats.take(ask.group, ask.member);
+    if (superseded !== undefined) this.#answerTaken(superseded);
     const refused = this.#log.propose(handleHeartbeat(this.#groups, this.topics, ask, who));
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     // Renew the session even if the log is not writable, so that a full disk does not expire members.
     if (member !== undefined && refused !== null && refused === this.#log.refusal)
-      this.#renewSession(ask.group, member);
-    if (refused !== null) this.#log.refuse(incoming, refused);
+      touch(this.#groups, ask.group, member, this.now);
+    if (refused !== null) this.#log.respond(incoming, refused);
     else if (member === undefined || ask.epoch < 0) this.#log.respond(incoming, leaveResponse(ask));
     else {
-      this.#renewSession(ask.group, member);
-      this.#heartbeats.guards.hear(member, openedAt);
+      touch(this.#groups, ask.group, member, this.now);
+      this.#heartbeats.hear(member, openedAt);
       if (ask.waitMs > 0 && !this.#heartbeats.hasUpdate(incoming, member))
         this.#heartbeats.hold(incoming, member, this.now);
       else this.#log.respond(incoming, this.#heartbeats.reply(incoming, member));
@@ -501,11 +498,7 @@ export class GroupCalls {
   #mayBeStale({ ask, from: { name } }: Incoming<RequestOf<'heartbeat'>>, openedAt: number): boolean {
     const member = this.#groups.get(ask.group)?.members.get(ask.member);
     if (member === undefined || !releases(ask, member)) return false;
-    return this.#heartbeats.guards.requiresRetry(member, { name, openedAt });
-  }
-
-  #renewSession(group: string, member: Member): void {
-    touch(this.#groups, group, member, this.now);
+    return this.#heartbeats.requiresRetry(member, { name, openedAt });
   }
 
   /** Generates a member id for a client that joins without one. */
@@ -513,12 +506,6 @@ export class GroupCalls {
     const { ask } = incoming;
     if (ask.member !== '' || ask.epoch !== JOIN) return incoming;
     return { ...incoming, ask: { ...ask, member: freshUuid(this.#context.random) } };
-  }
-
-  /** Completes the member's held heartbeat, because only one may be pending at a time. */
-  #supersede(group: string, member: string): void {
-    const held = this.#heartbeats.take(group, member);
-    if (held !== undefined) this.#answerTaken(held);
   }
 
   /** Drops or rebuilds the in-memory classic group after a possible upgrade or downgrade. */
@@ -547,10 +534,10 @@ export class GroupCalls {
 
   #answerTaken(held: Held): void {
     if (!isMember(this.#groups.get(held.ask.group), held))
-      this.#log.refuse(held, fault('FENCED_MEMBER', `${held.member.id} is no longer a member of ${held.ask.group}`));
+      this.#log.respond(held, fault('FENCED_MEMBER', `${held.member.id} is no longer a member of ${held.ask.group}`));
     else {
       // Time spent in a held heartbeat does not count against the session.
-      this.#renewSession(held.ask.group, held.member);
+      touch(this.#groups, held.ask.group, held.member, this.now);
       this.#log.respond(held, this.#heartbeats.reply(held, held.member));
     }
   }

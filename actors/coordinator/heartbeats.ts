@@ -3,13 +3,13 @@
  * assignments are sent again after a restart.
  */
 import type { Address } from '../../runtime/actor.ts';
-import { MemberConnectionGuards } from '../../src/core/group/connection-guards.ts';
 import { sameKeys } from '../../src/core/group/consumer/reconcile.ts';
 import { heartbeatMsOf } from '../../src/core/group/consumer/timeouts.ts';
 import type { Group, Member } from '../../src/core/group/group.ts';
 import type { Groups } from '../../src/core/group/groups.ts';
 import { fromTopicPartitions, toTopicPartitions } from '../../src/core/group/partition-sets.ts';
 import { groupLimitsOf, type MemberLimits } from '../../src/model/groups/group-limits.ts';
+import { type Connection, StaleConnectionGuard } from '../../src/model/groups/stale-connection-guard.ts';
 import type { SharedMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Incoming } from './parts.ts';
@@ -33,7 +33,8 @@ export class Heartbeats {
   readonly #lastSent = new WeakMap<Member, LastSent>();
   readonly #groups: Groups;
   readonly #metadata: SharedMetadata;
-  readonly guards = new MemberConnectionGuards();
+  /** A heartbeat that was delayed on an abandoned connection must not release partitions that were assigned since. */
+  readonly #guards = new WeakMap<Member, StaleConnectionGuard>();
 
   constructor(groups: Groups, metadata: SharedMetadata) {
     this.#metadata = metadata;
@@ -42,6 +43,17 @@ export class Heartbeats {
 
   get size(): number {
     return this.#held.size;
+  }
+
+  hear(member: Member, openedAt: number): void {
+    const guard = this.#guards.get(member);
+    if (guard === undefined) this.#guards.set(member, new StaleConnectionGuard(openedAt));
+    else guard.observe(openedAt);
+  }
+
+  /** True if the request may be stale, so the client must send it again. */
+  requiresRetry(member: Member, by: Connection): boolean {
+    return this.#guards.get(member)?.requiresRetry(by) ?? false;
   }
 
   /** Holds a heartbeat until there is an update, for at most one heartbeat interval so that the session stays alive. */

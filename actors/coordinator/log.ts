@@ -11,6 +11,8 @@ import type { StateLog } from '../state/log.ts';
 import type { CoordinatorResponse, GroupReply } from './contract.ts';
 import type { Incoming } from './parts.ts';
 
+type Sender = Pick<Incoming<never>, 'request' | 'from'>;
+
 export class GroupLog {
   readonly #context: Context<never>;
   readonly #log: StateLog<GroupRecord>;
@@ -39,51 +41,40 @@ export class GroupLog {
 
   /** Writes an offset change and responds with the per-partition results. */
   decided(
-    incoming: Pick<Incoming<never>, 'request' | 'from'>,
+    incoming: Sender,
     call: 'commit' | 'commitInTransaction' | 'commitOffsets' | 'dropOffsets',
     decision: Result<CommitDecision>,
   ): void {
     if (!decision.ok) {
-      this.refuse(incoming, decision.fault);
+      this.respond(incoming, decision.fault);
       return;
     }
     const { record, parts } = decision.value;
     const refused = record === null ? null : this.propose([...splitRecord(record)]);
-    if (refused !== null) this.refuse(incoming, refused);
-    else this.respond(incoming, { call, parts });
+    this.respond(incoming, refused ?? { call, parts });
   }
 
-  respond(incoming: Pick<Incoming<never>, 'request' | 'from'>, reply: GroupReply): void {
-    this.#respond(incoming, { type: 'answered', request: incoming.request, reply });
+  /** Sends the reply or the fault once all earlier proposals are committed. */
+  respond(incoming: Sender, reply: GroupReply | Fault): void {
+    this.#log.whenCommitted((refused) => this.#send(incoming, refused ?? reply));
   }
 
   /** For a read that must not come from a coordinator that has been replaced without knowing it. */
-  respondAsLeader({ request, from }: Pick<Incoming<never>, 'request' | 'from'>, reply: GroupReply): void {
-    this.#log.whenConfirmed((refused) => {
-      const response: CoordinatorResponse =
-        refused === null ? { type: 'answered', request, reply } : { type: 'refused', request, fault: refused };
-      this.#context.reply(from, response);
-    });
+  respondAsLeader(incoming: Sender, reply: GroupReply): void {
+    this.#log.whenConfirmed((refused) => this.#send(incoming, refused ?? reply));
   }
 
   /** Acknowledges a transaction marker. */
-  settled(incoming: Pick<Incoming<never>, 'request' | 'from'>): void {
-    this.#respond(incoming, { type: 'settled', request: incoming.request });
-  }
-
-  /** Sends a response once all earlier proposals are committed. */
-  #respond({ request, from }: Pick<Incoming<never>, 'request' | 'from'>, response: CoordinatorResponse): void {
+  settled({ request, from }: Sender): void {
     this.#log.whenCommitted((refused) => {
-      const refusal: CoordinatorResponse | null =
-        refused === null ? null : { type: 'refused', request, fault: refused };
-      this.#context.reply(from, refusal ?? response);
+      if (refused === null) this.#context.reply<CoordinatorResponse>(from, { type: 'settled', request });
+      else this.#send({ request, from }, refused);
     });
   }
 
-  refuse(incoming: Pick<Incoming<never>, 'request' | 'from'>, reason: Fault): void {
-    this.#log.whenCommitted((refused) => {
-      const response: CoordinatorResponse = { type: 'refused', request: incoming.request, fault: refused ?? reason };
-      this.#context.reply(incoming.from, response);
-    });
+  #send({ request, from }: Sender, reply: GroupReply | Fault): void {
+    const response: CoordinatorResponse =
+      'call' in reply ? { type: 'answered', request, reply } : { type: 'refused', request, fault: reply };
+    this.#context.reply(from, response);
   }
 }

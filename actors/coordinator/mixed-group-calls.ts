@@ -46,7 +46,7 @@ export class MixedGroupCalls {
     const refused = this.#log.propose(joinMixedGroup(groups, topics, ask, { id, ...who }));
     this.#state.changed(ask.group);
     const classicMember = groups.get(ask.group)?.members.get(id);
-    if (refused !== null) this.#log.refuse(incoming, refused);
+    if (refused !== null) this.#log.respond(incoming, refused);
     else if (classicMember === undefined) return id;
     else {
       touch(groups, ask.group, classicMember, this.#state.now);
@@ -59,7 +59,7 @@ export class MixedGroupCalls {
   sync(incoming: Incoming<RequestOf<'syncGroup'>>, group: Group): void {
     const synced = syncMixedGroup(group, this.#state.topics, incoming.ask);
     if (!synced.ok) {
-      this.#log.refuse(incoming, synced.fault);
+      this.#log.respond(incoming, synced.fault);
       return;
     }
     const classicMember = group.members.get(incoming.ask.member);
@@ -76,8 +76,7 @@ export class MixedGroupCalls {
     const classicMember = group.members.get(incoming.ask.member);
     if (kept.ok && classicMember !== undefined) touch(this.#state.groups, group.name, classicMember, this.#state.now);
     const refused = kept.ok ? kept.value : kept.fault;
-    if (refused !== null) this.#log.refuse(incoming, refused);
-    else this.#log.respond(incoming, { call: 'keepAlive' });
+    this.#log.respond(incoming, refused ?? { call: 'keepAlive' });
   }
 
   /** Handles LeaveGroup from a classic member, or from an administrator removing members of either protocol. */

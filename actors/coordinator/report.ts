@@ -18,12 +18,6 @@ import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { PartitionQuery, QueryResponses } from './partition-queries.ts';
 import type { GroupTopics } from './topics.ts';
 
-export interface GroupDescription {
-  readonly questions: readonly PartitionQuery[];
-  /** @param now Unix time in ms. */
-  reply(responses: QueryResponses, now: number): ReplyOf<'describeGroup'>;
-}
-
 type Popped = NonNullable<RequestOf<'describeGroup'>['popped']>;
 type Row = Omit<ReplyOf<'describeGroup'>['partitions'][number], 'begin' | 'end' | 'lag'>;
 
@@ -34,7 +28,7 @@ export function describeGroup(
   topics: GroupTopics,
   popped: Popped = [],
   userOf: (member: string) => string | undefined = () => undefined,
-): GroupDescription {
+) {
   const state = present(group, classicGroup, topics);
   const members = state.members.map((report) => {
     const user = userOf(report.member);
@@ -58,6 +52,7 @@ export function describeGroup(
     const offset = id<never>(Math.max(0, committed));
     queries.push({ partition: partitionId, ask: { type: 'measure', offset } });
   }
+  /** @param now Unix time in ms. */
   const reply = (responses: QueryResponses, now: number): ReplyOf<'describeGroup'> => ({
     ...head,
     partitions: rows.map((row, index) => ({ ...row, ...measures(row.committed, responses[index] ?? null, now) })),

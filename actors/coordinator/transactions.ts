@@ -41,7 +41,7 @@ export class GroupTransactions {
     const { group, producer, epoch, transaction, joins } = incoming.ask;
     // Protocol 2 needs no guard, because the epoch fences delayed requests.
     if (!joins && this.#guards.requiresRetry(incoming.ask, { name: incoming.from.name, openedAt })) {
-      this.#log.refuse(
+      this.#log.respond(
         incoming,
         fault('OVERLOADED', 'the producer has since used a newer connection; retry the request'),
       );
@@ -67,7 +67,7 @@ export class GroupTransactions {
         granted: (held) => {
           for (const incoming of held) this.#commit(incoming);
         },
-        refused: (incoming, reason) => this.#log.refuse(incoming, reason),
+        refused: (incoming, reason) => this.#log.respond(incoming, reason),
       },
       this.#state.metadata,
     );
@@ -87,12 +87,8 @@ export class GroupTransactions {
   settle({ ask, ...incoming }: Incoming<SettleOffsetsRequest>): void {
     this.#verifications.get(ask.group)?.ended(ask.producer);
     const decision = settleOffsets(this.#state.groups, ask);
-    const refused: Fault | null = !decision.ok
-      ? decision.fault
-      : decision.value === null
-        ? null
-        : this.#log.propose([decision.value]);
-    if (refused !== null) this.#log.refuse(incoming, refused);
+    const refused = decision.ok ? this.#log.propose(decision.value === null ? [] : [decision.value]) : decision.fault;
+    if (refused !== null) this.#log.respond(incoming, refused);
     else this.#log.settled(incoming);
   }
 
