@@ -28,7 +28,7 @@ import type {
   QueueRequest,
   SingleQueueRequest,
 } from '../../src/requests/calls/queues.ts';
-import { gather } from '../messaging/gather.ts';
+import { gather, gatherEach } from '../messaging/gather.ts';
 import { partitionAt } from '../requests/topics.ts';
 import { queueBacklogs } from './backlogs.ts';
 import { oldestTimestamp, peek, removeMessages } from './browsing.ts';
@@ -60,7 +60,7 @@ import type { Router } from './router.ts';
 import { settle } from './settling.ts';
 import { StoredCopies } from './stored-copies.ts';
 import { traceMessage } from './tracing.ts';
-import { Returns } from './undo/returns.ts';
+import { returnKept } from './undo/returns.ts';
 import { checkQueueRequest } from './validation.ts';
 
 type RequestOf<Name> = Extract<QueueRequest, { call: Name }>;
@@ -132,7 +132,7 @@ export class QueueCalls {
       );
     else if (name === KEPT_PART_COMMAND) commit({ call: 'queueCommand', result: this.#keptParts(command) });
     else if (name === RETURN_COMMAND) {
-      const result = new Returns(this.#engine, this.#router).run(command as ReturnCommand);
+      const result = returnKept(this.#engine, this.#router, command as ReturnCommand);
       this.popExpiry.start();
       commit('code' in result ? result : { call: 'queueCommand', result });
     } else if (name === TRACE_COMMAND)
@@ -393,8 +393,6 @@ export class QueueCalls {
   #administer(queue: Queue, request: SingleQueueRequest, caller: Caller): void {
     const { respond, commit } = caller;
     const engine = this.#engine;
-    const caughtUp = (act: (end: number) => QueueReply): void =>
-      this.#catchUp(queue, caller, (end) => commit(act(end)));
     const { call } = request;
     switch (call) {
       case 'declareQueue':
@@ -457,9 +455,9 @@ export class QueueCalls {
         this.#bind(queue, request, caller);
         break;
       case 'unbind':
-        caughtUp(() => {
+        this.#catchUp(queue, caller, () => {
           this.#router.unfollow(queue.id, request.topic);
-          return { call };
+          commit({ call });
         });
         break;
       case 'enqueue':
@@ -578,22 +576,16 @@ export class QueueCalls {
   #prepareJobTopics(queue: Queue, topic: TopicId, then: (failure: Fault | undefined) => void): void {
     const { deadLetters } = this.#engine;
     const names = [resultsTopicOf(queue.ref.name), queue.settings.deadLetterTopic];
-    const collect = gather<Result<Topic>>(names.length, (targets) => {
-      const [results] = targets;
-      const failure = targets.find((target) => !target.ok)?.fault;
-      then(failure ?? (results?.ok ? checkResultsTopic(results.value, topic) : undefined));
-    });
+    const ensure = (name: string, done: (target: Result<Topic>) => void): void =>
+      deadLetters.ensureTarget(name, deadLetters.runAsOf(queue), { topic }, done, queue);
     // The dead-letter topic derives its retention from the settings of the jobs' topic.
-    this.bindings.setUpJobTopic(topic, (failure) => {
-      if (failure !== null) return then(failure);
-      for (const [index, name] of names.entries())
-        deadLetters.ensureTarget(
-          name,
-          deadLetters.runAsOf(queue),
-          { topic },
-          (target) => collect(index, target),
-          queue,
-        );
+    this.bindings.setUpJobTopic(topic, (refusal) => {
+      if (refusal !== null) return then(refusal);
+      gatherEach(names, ensure, (targets) => {
+        const [results] = targets;
+        const failure = targets.find((target) => !target.ok)?.fault;
+        then(failure ?? (results?.ok ? checkResultsTopic(results.value, topic) : undefined));
+      });
     });
   }
 

@@ -8,18 +8,11 @@ import type { Waiter } from '../delivery/record-reader.ts';
 import type { Reads, StateWriter } from './roles.ts';
 import type { Router } from './router.ts';
 
-export class LossGuard {
-  readonly #engine: Reads & StateWriter;
-  readonly #router: Router;
-  readonly #checking = new Map<PartitionId, Set<Waiter>>();
+export function lossGuard(engine: Reads & StateWriter, router: Router) {
+  const checking = new Map<PartitionId, Set<Waiter>>();
 
-  constructor(engine: Reads & StateWriter, router: Router) {
-    this.#engine = engine;
-    this.#router = router;
-  }
-
-  mayRead(log: PartitionId, waiter: Waiter): boolean {
-    const { client, state, init } = this.#engine;
+  function mayRead(log: PartitionId, waiter: Waiter): boolean {
+    const { client, state, init } = engine;
     const settings = client.topics.ownerOf(log)?.topic.settings;
     const known = state.epochs.get(log);
     if (
@@ -29,28 +22,28 @@ export class LossGuard {
       return true;
     const epoch = client.metadata.clustered ? (client.metadata.cluster.placementOf(log)?.epoch ?? 0) : init.startedAt;
     if (known === epoch) return true;
-    if (!this.#checking.has(log)) this.#check(log, known, epoch);
-    this.#checking.get(log)?.add(waiter);
+    if (!checking.has(log)) check(log, known, epoch);
+    checking.get(log)?.add(waiter);
     return false;
   }
 
-  #check(log: PartitionId, known: number | undefined, epoch: number): void {
-    const { client, reader, state } = this.#engine;
+  function check(log: PartitionId, known: number | undefined, epoch: number): void {
+    const { client, reader, state } = engine;
     const waiters = new Set<Waiter>();
-    this.#checking.set(log, waiters);
+    checking.set(log, waiters);
     const finish = (): void => {
-      this.#checking.delete(log);
+      checking.delete(log);
       for (const waiter of waiters) waiter.wake();
     };
     const received = (response: PartitionReply<'found' | 'described'>): void => {
       if (response.type === 'refused') return void client.after(RETRY_MS, finish);
       const end = response.type === 'found' ? response.offset : response.opened;
       reader.forget(log);
-      if (known === undefined || end < 0) this.#engine.propose({ type: 'epoch', log, epoch });
+      if (known === undefined || end < 0) engine.propose({ type: 'epoch', log, epoch });
       else {
-        this.#engine.propose({ type: 'epoch', log, epoch, end });
-        this.#engine.pages.refreshStale();
-        this.#router.rewound(log, end);
+        engine.propose({ type: 'epoch', log, epoch, end });
+        engine.pages.refreshStale();
+        router.rewound(log, end);
         for (const queue of state.queues.values()) queue.wake();
       }
       finish();
@@ -59,4 +52,6 @@ export class LossGuard {
       client.partition<'found'>(log, { type: 'epochEnd', epoch: known ?? epoch, leaderEpoch: epoch }, received);
     else client.partition<'described'>(log, { type: 'describe' }, received);
   }
+
+  return mayRead;
 }

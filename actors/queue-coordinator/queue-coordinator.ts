@@ -34,7 +34,7 @@ import { Departure, isCoordinator, isVacant, vacate } from './hand-over/departur
 import { NOTES_TAKEN, type Note, Notes } from './hand-over/notes.ts';
 import { eraseHistoryInRounds } from './history-eraser.ts';
 import { extensionHost } from './host.ts';
-import { LossGuard } from './loss-guard.ts';
+import { lossGuard } from './loss-guard.ts';
 import { Retention } from './retention.ts';
 import { recheckOf } from './rights.ts';
 import { RoutedPublisher } from './routed-publisher.ts';
@@ -60,10 +60,9 @@ export const queueCoordinatorWith =
 function assemble(engine: Engine, extensions: Extensions) {
   const router = new Router(engine);
   const publisher = new RoutedPublisher(engine);
-  const guard = new LossGuard(engine, router);
   router.onUndelivered = (message, rejected) => publisher.noteUndelivered(message, rejected);
   engine.reader.mayLag = () => engine.state.followers.size > 0 && router.mayLag;
-  engine.reader.mayRead = (log, waiter) => guard.mayRead(log, waiter);
+  engine.reader.mayRead = lossGuard(engine, router);
   for (const [name, create] of Object.entries(extensions))
     engine.extensions.set(name, create(extensionHost(name, engine, router, publisher)));
   const notes = new Notes(engine);

@@ -23,7 +23,7 @@ import { RELOCATION_SETTINGS } from '../partition/contract.ts';
 import { followsRetention, holderOf, unfinishedIn, unfinishedInSessions } from './backlogs.ts';
 import type { RetentionAnswer, RetentionQuery } from './contract.ts';
 import type { Engine } from './engine.ts';
-import { HeldRecords } from './held-records.ts';
+import { heldRecords } from './held-records.ts';
 
 const RELOCATED_RECORDS_MAX = 2_000;
 const RELOCATED_BYTES = MIB;
@@ -59,7 +59,7 @@ export class Retention {
     this.#engine.mover.hurry();
     const popped = this.#popGroupsIn(query.log);
     if (query.erasure !== undefined) {
-      runTask(new HeldRecords(this.#engine, query, query.erasure).answer(), (erasure) =>
+      runTask(heldRecords(this.#engine, query, query.erasure), (erasure) =>
         this.#engine.whenCommitted(() => respond({ lowest: query.end, erasure, ...popped, ...this.#readers(query) })),
       );
       return;

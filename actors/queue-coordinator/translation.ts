@@ -136,12 +136,12 @@ function* translateMove(record: MoveRecord, locations: Locations): Task<MoveReco
 
 /** Adds each queue that has a route to that route's snapshot. */
 export function* copyQueues(engine: Queues, locations: Locations, routes: ReadonlyMap<number, Route | null>): Task {
-  const rewriters = new Map<number, QueueRewriter>();
+  const rewriters = new Map<number, ReturnType<typeof queueRewriter>>();
   for (const { id, window } of engine.state.queues.values()) {
     const { backlog } = window;
     const route = routes.get(id);
     if (route?.retag === undefined) continue;
-    rewriters.set(id, new QueueRewriter(engine, locations, route.id, route.retag));
+    rewriters.set(id, queueRewriter(engine, locations, route.id, route.retag));
     if (backlog.indexed) continue;
     const from = locations.endOf(backlog.log);
     window.rewrite({ log: backlog.log, from, before: Number.POSITIVE_INFINITY }, null);
@@ -159,7 +159,7 @@ export function* copyQueues(engine: Queues, locations: Locations, routes: Readon
         const rewriter = rewriters.get(record.id);
         // Without remains, the record only preserves the highest id.
         if (output === undefined || (record.type === 'deleted' && record.remains === undefined)) break;
-        yield* output.add(rewriter === undefined ? record : yield* rewriter.translate(record));
+        yield* output.add(rewriter === undefined ? record : yield* rewriter(record));
         break;
       }
       // No client asks this cluster about a record that it has added to the other.
@@ -195,39 +195,26 @@ type SnapshotRecord = QueueRecord & {
 };
 
 /** Gives one queue its new id, and rewrites its references to records, including those in spilled pages. */
-class QueueRewriter {
-  readonly #engine: Queues;
-  readonly #locations: Locations;
-  readonly #id: number;
-  readonly #retag: Retag;
-
-  constructor(engine: Queues, locations: Locations, id: number, retag: Retag) {
-    this.#engine = engine;
-    this.#locations = locations;
-    this.#id = id;
-    this.#retag = retag;
-  }
-
-  *translate(record: SnapshotRecord): Task<QueueRecord> {
-    const id = this.#id;
+function queueRewriter(engine: Queues, locations: Locations, id: number, retag: Retag) {
+  function* translate(record: SnapshotRecord): Task<QueueRecord> {
     switch (record.type) {
       case 'declared': {
         if (!('topic' in record.ref) || record.start === undefined) return { ...record, id };
-        const ref = { ...record.ref, topic: this.#locations.topicOf(record.ref.topic) as TopicId };
+        const ref = { ...record.ref, topic: locations.topicOf(record.ref.topic) as TopicId };
         const [log, next] = record.start;
-        return { ...record, id, ref, start: [this.#locations.logOf(log) as PartitionId, next] };
+        return { ...record, id, ref, start: [locations.logOf(log) as PartitionId, next] };
       }
       case 'window': {
-        const added = record.added && { added: packEntries(yield* this.#entries(record.added)) };
-        const slots = record.slots && { slots: packEntries(yield* this.#entries(record.slots)) };
+        const added = record.added && { added: packEntries(yield* rewriteEntries(record.added)) };
+        const slots = record.slots && { slots: packEntries(yield* rewriteEntries(record.slots)) };
         return { ...record, id, ...added, ...slots };
       }
       case 'spliced':
         return {
           ...record,
           id,
-          ...this.#shelfOf(record),
-          pieces: (yield* this.#pieces(record.pieces)).map((piece) => piece.stored()),
+          ...shelfOf(record),
+          pieces: (yield* rewritePieces(record.pieces)).map((piece) => piece.stored()),
         };
       // Consumers get a whole retention to find the queue in this cluster.
       case 'summary': {
@@ -241,36 +228,38 @@ class QueueRewriter {
   }
 
   /** The shelves of a topic that is kept for undo have its id in their names. */
-  #shelfOf({ shelf = '' }: { readonly shelf?: string }): { shelf?: string } {
+  function shelfOf({ shelf = '' }: { readonly shelf?: string }): { shelf?: string } {
     if (!isKeptShelf(shelf)) return {};
-    return { shelf: keptShelf(this.#locations.topicOf(topicOfKept(shelf)) ?? (0 as TopicId), originOfKept(shelf)) };
+    return { shelf: keptShelf(locations.topicOf(topicOfKept(shelf)) ?? (0 as TopicId), originOfKept(shelf)) };
   }
 
-  *#entries(packed: Uint8Array): Task<IndexEntry[]> {
-    const located = yield* this.#locations.locate(unpackEntries(packed));
-    return located.map((entry) => ({ ...entry, tag: this.#retag(entry.tag) }));
+  function* rewriteEntries(packed: Uint8Array): Task<IndexEntry[]> {
+    const located = yield* locations.locate(unpackEntries(packed));
+    return located.map((entry) => ({ ...entry, tag: retag(entry.tag) }));
   }
 
   /** Holds one page of each level in memory. */
-  *#pieces(stored: readonly StoredPiece[]): Task<Piece[]> {
+  function* rewritePieces(stored: readonly StoredPiece[]): Task<Piece[]> {
     const pieces: (Piece | null)[] = [];
     for (const piece of stored)
       pieces.push(
-        piece instanceof Uint8Array ? Block.of(yield* this.#entries(piece)) : yield* this.#page(new Page(piece)),
+        piece instanceof Uint8Array ? Block.of(yield* rewriteEntries(piece)) : yield* rewritePage(new Page(piece)),
       );
     return pieces.filter((piece): piece is Piece => piece !== null && piece.length > 0);
   }
 
-  *#page(page: Page): Task<Page | null> {
-    const { codec } = this.#engine.init;
-    const stored = yield* this.#locations.readPage(page.offset);
+  function* rewritePage(page: Page): Task<Page | null> {
+    const { codec } = engine.init;
+    const stored = yield* locations.readPage(page.offset);
     const found = stored && page.piecesIn(codec.decode(stored) as PageRecord);
     if (!found) throw new TranslationError(`the index page at offset ${page.offset} is missing`);
-    const run = yield* this.#pieces(found);
+    const run = yield* rewritePieces(found);
     if (run[0] === undefined) return null;
-    const value = codec.encode([this.#id, run[0].position, run.map((piece) => piece.stored())] satisfies PageRecord);
-    const offset = yield* this.#locations.appendPage(value);
-    const copyOffset = hasReplicas(this.#engine) ? offset : yield* this.#locations.appendPage(value);
+    const value = codec.encode([id, run[0].position, run.map((piece) => piece.stored())] satisfies PageRecord);
+    const offset = yield* locations.appendPage(value);
+    const copyOffset = hasReplicas(engine) ? offset : yield* locations.appendPage(value);
     return Page.of(run, offset, value.length, copyOffset);
   }
+
+  return translate;
 }

@@ -55,11 +55,7 @@ function* tokensIn(engine: Queues, topicPartition: TopicPartition, ids: readonly
 }
 
 /** The mover's records of jobs that have ended in this state, by partition. The first `sent` of them are in flight. */
-function unstored(
-  engine: Queues,
-  queue: Queue,
-  state: JobOutcome['state'],
-): { place: TopicPartition; messages: MovedMessage[]; sent: number }[] {
+function unstored(engine: Queues, queue: Queue, state: JobOutcome['state']) {
   const isIts = ({ headers }: MovedMessage): boolean =>
     state !== 'failed' || headerText(headers, DEAD_LETTER.queue) === queue.ref.name;
   return finishedPlaces(engine, queue, state).map((place) => {

@@ -23,15 +23,14 @@ import {
 import { coordinatorOfPartition, type PartitionQueueRef, type QueueReport } from '../../../src/model/queues/queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { KeptQuery } from '../../../src/requests/calls/queues.ts';
-import type { RequestOf } from '../../../src/requests/request.ts';
+import type { ReplyOf } from '../../../src/requests/request.ts';
 import type { PartitionReply } from '../../delivery/broker-client.ts';
-import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { type Task, wait } from '../../messaging/task.ts';
 import { oldestTimestamp } from '../browsing.ts';
 import { type QueueCoordinatorRequest, type QueueCoordinatorResponse, queueCoordinatorAddress } from '../contract.ts';
 import type { Queues, Reads } from '../roles.ts';
-import { all, ask, attempt, awaitMoves, checkExists, pause, Refusal, refuseIf } from './steps.ts';
+import { all, ask, attempt, awaitMoves, checkExists, pause, Refusal, refuseIf, searchTopic } from './steps.ts';
 
 /** A busy queue is trimmed this often. */
 const ROUND_MS = 1_000;
@@ -217,26 +216,12 @@ function* dropExcess(engine: Queues, queue: Queue, end: number, count: number): 
 
 /** The offsets that failovers and transactions have taken among the queue's records. */
 function* findMarkers(engine: Queues, queue: Queue, end: number): Task<Set<number>> {
-  const { metadata, topics } = engine.client;
   const { topic, partition } = queue.ref as PartitionQueueRef;
   const { log } = backlogOf(queue);
-  const indexed = topics.get(topic)?.settings.keyIndex === true;
   const markers = new Set<number>();
   for (let offset: Offset | undefined = id(queue.report(end, []).start); offset !== undefined; ) {
-    const query: RequestOf<'findMessages'> = {
-      call: 'findMessages',
-      topic,
-      partition,
-      offset,
-      countMax: JOBS_PER_REQUEST_MAX,
-      markers: true,
-    };
-    const { reply } = yield* ask<LookupRequest, LookupResponse>(engine, leaderAddress(metadata, log, lookupAddress), {
-      type: 'search',
-      log,
-      indexed,
-      ask: query,
-    });
+    const query = { offset, countMax: JOBS_PER_REQUEST_MAX, markers: true } as const;
+    const reply: ReplyOf<'findMessages'> = yield* searchTopic(engine, { topic, partition, log }, query);
     for (const marker of reply.markers ?? []) if (marker < end) markers.add(marker);
     offset = reply.next;
   }

@@ -12,7 +12,7 @@ import type { QueueReply } from '../../../src/requests/calls/queues.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../../src/requests/calls/scheduling.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { type LookupRequest, type LookupResponse, lookupAddress } from '../../lookup/contract.ts';
-import { gather } from '../../messaging/gather.ts';
+import { gatherEach } from '../../messaging/gather.ts';
 import { leaderAddress } from '../../messaging/leaders.ts';
 import { catching, runTask, type Task, TaskFailure, wait } from '../../messaging/task.ts';
 import { type SchedulerRequest, type SchedulerResponse, schedulerAddress } from '../../scheduler/contract.ts';
@@ -65,10 +65,9 @@ export const pause = ({ client }: Queues, ms: number): Task => wait((then) => vo
 
 /** Runs the tasks at the same time, and fails once all have ended if one has. */
 export function* all<T>(tasks: readonly Task<T>[]): Task<T[]> {
-  const outcomes = yield* wait<readonly (T | Refusal)[]>((then) => {
-    const settle = gather(tasks.length, then);
-    for (const [index, task] of tasks.entries()) runTask(catching(Refusal, task), (outcome) => settle(index, outcome));
-  });
+  const outcomes = yield* wait<readonly (T | Refusal)[]>((then) =>
+    gatherEach(tasks, (task, done) => runTask(catching(Refusal, task), done), then),
+  );
   for (const outcome of outcomes) if (outcome instanceof Refusal) throw outcome;
   return outcomes as T[];
 }

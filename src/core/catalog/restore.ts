@@ -11,7 +11,6 @@ import {
   type RestoreMark,
   restoreMark,
 } from '../../model/operations/backup.ts';
-import type { Topic } from '../../model/topics/topic.ts';
 import type { Catalog } from './catalog.ts';
 import { PRODUCER_BLOCK, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
@@ -54,7 +53,11 @@ export function decideRestore(
   const { documents } = catalog.shared;
   const running = restoreMark(documents, RESTORING);
   const finished = restoreMark(documents, RESTORED);
-  const decided = (mark: RestoreMark, writes: DocumentWrite[], adoption?: Adoption): Result<RestoreDecision> => {
+  const decided = (
+    mark: RestoreMark,
+    writes: DocumentWrite[],
+    adoption?: ReturnType<typeof adopt>,
+  ): Result<RestoreDecision> => {
     const marked = documents.decide(BACKUP_DOCUMENTS, writes);
     if (!marked.ok) return marked;
     const records = [...(adoption?.records ?? []), ...(writes.length > 0 ? [marked.value] : [])];
@@ -85,8 +88,7 @@ export function decideRestore(
       : failed('INVALID_REQUEST', `no restore of backup ${step.id} is running`);
   const checked = checkRestored(catalog, step.records);
   if (!checked.ok) return checked;
-  const adoption = new Adoption(catalog, defaults);
-  for (const record of checked.value) adoption.add(record);
+  const adoption = adopt(catalog, defaults, checked.value);
   const finish = [
     { key: RESTORING, json: null },
     { key: RESTORED, json: JSON.stringify(running) },
@@ -117,61 +119,51 @@ function checkKeys({ shared }: Catalog, keyIds: readonly string[]): Fault | null
 }
 
 /** Adapts a backup's records to this cluster. */
-class Adoption {
-  readonly records: CatalogRecord[] = [];
-  readonly notes: string[] = [];
-  readonly #catalog: Catalog;
-  readonly #defaults: TopicDefaults;
+function adopt(catalog: Catalog, defaults: TopicDefaults, portable: readonly PortableRecord[]) {
+  const records: CatalogRecord[] = [];
+  const notes: string[] = [];
   /**
    * The position of each namespace's record. A backup has a record for each document, but a reader that falls many versions
    * behind has to read its whole namespace again.
    */
-  readonly #positions = new Map<string, number>();
-
-  constructor(catalog: Catalog, defaults: TopicDefaults) {
-    this.#catalog = catalog;
-    this.#defaults = defaults;
-  }
-
-  add(record: PortableRecord): void {
-    if (record.type === 'topic') this.#addTopic(record.topic);
-    else if (record.type === 'documents') this.#addDocuments(record);
+  const positions = new Map<string, number>();
+  for (const record of portable) {
+    if (record.type === 'topic') {
+      const settings = fitTopic(catalog, defaults, record.topic, notes);
+      if (catalog.topicById(record.topic.id) === undefined)
+        records.push({ type: 'topic', topic: { ...record.topic, settings } });
+    } else if (record.type === 'documents') addDocuments(record);
     else if (record.type === 'defaults')
-      this.records.push({
+      records.push({
         type: 'defaults',
         scope: record.scope,
-        settings: fitReplicas(this.#catalog, 'new topics', record.settings, this.notes),
+        settings: fitReplicas(catalog, 'new topics', record.settings, notes),
         ...(record.configText && { configText: record.configText }),
       });
     // The ids that this catalog has yet to give out are just below `next`, so they need a block that is unused in both.
     else if (record.type === 'producers')
-      this.records.push({ ...record, next: Math.max(record.next, this.#catalog.nextProducer) + PRODUCER_BLOCK });
-    else this.records.push(record);
+      records.push({ ...record, next: Math.max(record.next, catalog.nextProducer) + PRODUCER_BLOCK });
+    else records.push(record);
   }
-
-  #addTopic(topic: Topic): void {
-    const settings = fitTopic(this.#catalog, this.#defaults, topic, this.notes);
-    if (this.#catalog.topicById(topic.id) === undefined)
-      this.records.push({ type: 'topic', topic: { ...topic, settings } });
-  }
+  return { records, notes };
 
   /** Accounts that this cluster already has stay as they are, so that the restore does not end its own login. */
-  #addDocuments({ namespace, version: source, written: all }: DocumentsRecord): void {
-    const { documents } = this.#catalog.shared;
-    const at = this.#positions.get(namespace) ?? this.records.length;
-    const earlier = this.records[at] as DocumentsRecord | undefined;
+  function addDocuments({ namespace, version: source, written: all }: DocumentsRecord): void {
+    const { documents } = catalog.shared;
+    const at = positions.get(namespace) ?? records.length;
+    const earlier = records[at] as DocumentsRecord | undefined;
     const version = Math.max(source, earlier?.version ?? documents.version(namespace) + 1);
-    this.#positions.set(namespace, at);
+    positions.set(namespace, at);
     const written = all.flatMap((document) => {
       const { key, json } = document;
       const own = documents.get(namespace, key);
       if (own === undefined) return document;
       if (own.json === json || !isBackedUpDocument(namespace, key)) return [];
       if (namespace !== AUTH || !key.startsWith('user/')) return { ...document, version };
-      this.notes.push(`account ${key.slice('user/'.length)}: already exists here, and keeps its present credentials`);
+      notes.push(`account ${key.slice('user/'.length)}: already exists here, and keeps its present credentials`);
       return [];
     });
-    this.records[at] = {
+    records[at] = {
       type: 'documents',
       namespace,
       version,
