@@ -9,7 +9,6 @@ import { headerText, PROPERTY } from '../../src/records/properties.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { Task } from '../messaging/task.ts';
 import { beginAfter, findHits, type Hits } from './hits.ts';
-import type { LocalReplica } from './local-replica.ts';
 import type { HitSearch } from './probe.ts';
 
 /** The hit that is examined next is the last. */
@@ -41,7 +40,6 @@ function spanOfHits(all: readonly Hits[], base: number, next: number): [from: nu
 }
 
 export class LatestSearch {
-  readonly #replica: LocalReplica;
   readonly #ask: RequestOf<'findMessages'>;
   readonly #search: HitSearch;
   /** The reply covers these. The list is cut short when that would get too large. */
@@ -52,7 +50,6 @@ export class LatestSearch {
 
   constructor(search: HitSearch, ask: RequestOf<'findMessages'>) {
     const encoder = new TextEncoder();
-    this.#replica = search.replica;
     this.#ask = ask;
     this.#search = search;
     this.#wanted = (ask.latest ?? []).map((id, at) => ({
@@ -65,7 +62,7 @@ export class LatestSearch {
 
   *run(): Task<ReplyOf<'findMessages'>> {
     const { call, topic, partition } = this.#ask;
-    const bounds = yield* this.#replica.bounds();
+    const bounds = yield* this.#search.replica.bounds();
     const { begin } = bounds;
     this.#isExact = yield* findHits(this.#search, this.#wanted, bounds, bounds.end);
     if (this.#ask.hits) {
@@ -92,8 +89,8 @@ export class LatestSearch {
 
   /** Searches the batch of an id's last hit, also for the other ids whose last hit is in it. */
   *#examine(first: Wanted): Task<void> {
-    const read = yield* this.#replica.read(first.hits.at(-1) as number, 1);
-    if (read === null) return void (yield* beginAfter(this.#replica, first.hits.pop() as number));
+    const read = yield* this.#search.replica.read(first.hits.at(-1) as number, 1);
+    if (read === null) return void (yield* beginAfter(this.#search.replica, first.hits.pop() as number));
     const base = readBaseOffset(read.bytes);
     const isHere = ({ match, hits }: Wanted): boolean =>
       match === undefined && (hits.at(-1) ?? -1) >= base && (hits.at(-1) as number) < read.next;
@@ -109,7 +106,7 @@ export class LatestSearch {
     const [start, to] = this.#isExact ? spanOfHits(here, base, read.next) : [base, read.next];
     try {
       for (let from = start; from < to; ) {
-        const { matches, next } = yield* this.#replica.findRecords({ ...input, from, to });
+        const { matches, next } = yield* this.#search.replica.findRecords({ ...input, from, to });
         for (const match of matches) {
           const wanted = byId.get(headerText(match.headers, PROPERTY.messageId));
           if (wanted && isIn(wanted, match.offset) && !(wanted.range && latest.has(wanted.id)))

@@ -19,7 +19,6 @@ import type { SchedulingReply, SchedulingRequest } from '../../src/requests/call
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { partitionAt } from '../requests/topics.ts';
-import type { SchedulerLimits } from './contract.ts';
 import { Deduplication } from './deduplication.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Forwarder } from './forwarding.ts';
@@ -41,7 +40,6 @@ const SENDER_BYTES_MIN = MIB;
 
 export class SchedulerCalls {
   readonly #tenure: Tenure;
-  readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
   readonly #halves: HalfMessageCalls;
@@ -50,14 +48,13 @@ export class SchedulerCalls {
   readonly #forwarder: Forwarder;
 
   /** The state log must be writable. */
-  constructor(tenure: Tenure, limits: SchedulerLimits) {
+  constructor(tenure: Tenure) {
     this.#tenure = tenure;
-    this.#limits = limits;
     this.#payloads = new PayloadLog(tenure);
     this.#dispatcher = new Dispatcher(tenure, this.#payloads);
-    this.#halves = new HalfMessageCalls(tenure, limits, this.#payloads, this.#dispatcher);
-    this.#repeater = new Repeater(tenure, limits, this.#payloads, this.#dispatcher);
-    this.#deduplication = new Deduplication(tenure, limits);
+    this.#halves = new HalfMessageCalls(tenure, this.#payloads, this.#dispatcher);
+    this.#repeater = new Repeater(tenure, this.#payloads, this.#dispatcher);
+    this.#deduplication = new Deduplication(tenure);
     this.#forwarder = new Forwarder(tenure, this.#payloads, (target) => this.#dispatcher.isIdle(target));
     this.#catchUpWithClock();
     this.followClock();
@@ -179,18 +176,9 @@ export class SchedulerCalls {
       if (repeated !== null) return done(repeated);
       const sizes = topic.ok ? this.#admit(ask, baseTime, topic.value) : topic;
       if (!sizes.ok) return this.#refuse(ask, sizes.fault, done);
-      if (this.#deduplication.duplicates(ask)?.includes(false) === false)
-        return done(
-          ok(
-            this.#enter(
-              ask,
-              baseTime,
-              0,
-              sizes.value,
-              ask.times.map(() => true),
-            ),
-          ),
-        );
+      const duplicates = this.#deduplication.duplicates(ask);
+      if (duplicates?.includes(false) === false)
+        return done(ok(this.#enter(ask, baseTime, 0, sizes.value, duplicates)));
       const bytes = (ask.ids ?? []).reduce(
         (sum, { id }) => sum + seenBytes(id),
         REQUEST_BYTES + ENTRY_BYTES * ask.times.length,
@@ -269,8 +257,8 @@ export class SchedulerCalls {
 
   #admit(ask: RequestOf<'schedule'>, baseTime: number, topic: Topic): Result<Measure[]> {
     const { schedule, services } = this.#tenure;
-    const { messagesMax } = this.#limits;
-    const delayMsMax = Math.max(this.#limits.delayMsMax, ask.delayMsAllowed ?? 0);
+    const { messagesMax } = services.limits;
+    const delayMsMax = Math.max(services.limits.delayMsMax, ask.delayMsAllowed ?? 0);
     const partition = partitionAt(topic, ask);
     if (!partition.ok) return partition;
     const now = this.#nextMillisecond;
@@ -308,7 +296,7 @@ export class SchedulerCalls {
     if (delegation === undefined) return null;
     const { schedule, services } = this.#tenure;
     const { bytes, bytesByUser, messagesByUser } = schedule.senderMemory;
-    const { messagesMax } = this.#limits;
+    const { messagesMax } = services.limits;
     const bytesMax = Math.max(SENDER_BYTES_MIN, ENTRY_BYTES * messagesMax);
     const allowance = services.security.allowance(delegation.runAs);
     const { freeBytes } = services.budget;
@@ -364,7 +352,7 @@ export class SchedulerCalls {
     const { schedule, services } = this.#tenure;
     const isDate = relative !== true;
     const deliverAt = isDate ? to : this.#nextMillisecond + to;
-    const refusal = checkDueTime(deliverAt, this.#limitStart(isDate), this.#limits.delayMsMax);
+    const refusal = checkDueTime(deliverAt, this.#limitStart(isDate), services.limits.delayMsMax);
     if (refusal !== null) return { ok: false, fault: refusal };
     const waiting = schedule.find(handle);
     if (waiting === undefined) return notWaiting(handle);

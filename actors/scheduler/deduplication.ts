@@ -5,7 +5,6 @@ import { MIB } from '../../src/model/limits.ts';
 import type { ScheduleHandle } from '../../src/model/queues/schedule.ts';
 import { showTime } from '../../src/model/units.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
-import type { SchedulerLimits } from './contract.ts';
 import type { Tenure } from './tenure.ts';
 
 /** The ids may take this much memory per message of `scheduler.messagesMax`, and always the minimum. */
@@ -17,22 +16,16 @@ const EXPIRED_PER_STEP = 20_000;
 
 export class Deduplication {
   readonly #tenure: Tenure;
-  readonly #limits: SchedulerLimits;
   #expiredAt = -Infinity;
 
-  constructor(tenure: Tenure, limits: SchedulerLimits) {
+  constructor(tenure: Tenure) {
     this.#tenure = tenure;
-    this.#limits = limits;
-  }
-
-  get #now(): number {
-    return this.#tenure.now;
   }
 
   /** Tells for each message whether its id is in an open window, or earlier in the request. */
   duplicates({ topic, ids }: RequestOf<'schedule'>): boolean[] | undefined {
     if (ids === undefined) return undefined;
-    const now = this.#now;
+    const now = this.#tenure.now;
     const earlier = new Set<string>();
     return ids.map(
       ({ id }) =>
@@ -44,7 +37,7 @@ export class Deduplication {
   refusal(ask: RequestOf<'schedule'>): Fault | null {
     const { ids, times, delegation } = ask;
     if (ids === undefined) return null;
-    const { delayMsMax, messagesMax } = this.#limits;
+    const { delayMsMax, messagesMax } = this.#tenure.services.limits;
     if (ids.length !== times.length)
       return fault('INVALID_REQUEST', `ids has ${ids.length} entries; expected one per record`);
     const windowMs = Math.max(...ids.map((one) => one.windowMs));
@@ -77,7 +70,7 @@ export class Deduplication {
   /** Opens the windows of the messages that were accepted. */
   remember({ topic, ids = [], delegation }: RequestOf<'schedule'>, handles: readonly (ScheduleHandle | null)[]): void {
     if (ids.length === 0) return;
-    const now = this.#now;
+    const now = this.#tenure.now;
     const rows = ids.flatMap(({ id, windowMs }, index): SeenRow[] => {
       const handle = handles[index];
       return handle ? [[id, now + windowMs, handle.partition, handle.deliverAt, handle.id]] : [];
@@ -103,9 +96,9 @@ export class Deduplication {
   expire(): void {
     const { schedule, services } = this.#tenure;
     const monotonic = services.context.monotonic();
-    if (schedule.seen.nextExpiry > this.#now || monotonic < this.#expiredAt + EXPIRE_INTERVAL_MS) return;
+    if (schedule.seen.nextExpiry > this.#tenure.now || monotonic < this.#expiredAt + EXPIRE_INTERVAL_MS) return;
     this.#expiredAt = monotonic;
-    this.#expireBy(this.#now);
+    this.#expireBy(this.#tenure.now);
   }
 
   #expireBy(now: number): void {

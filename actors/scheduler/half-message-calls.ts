@@ -15,7 +15,6 @@ import { BATCH_HEADER_BYTES } from '../../src/records/batch.ts';
 import { Records } from '../../src/records/record.ts';
 import type { CheckBack, HalfMessageReply } from '../../src/requests/calls/scheduling.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
-import type { SchedulerLimits } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { PayloadLog } from './payload-log.ts';
 import type { Tenure } from './tenure.ts';
@@ -29,25 +28,19 @@ const CLAIM_BYTES_MAX = 256 * KIB;
 
 export class HalfMessageCalls {
   readonly #tenure: Tenure;
-  readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
   readonly #reported = new WeakSet<HalfMessage>();
 
-  constructor(tenure: Tenure, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
+  constructor(tenure: Tenure, payloads: PayloadLog, dispatcher: Dispatcher) {
     this.#tenure = tenure;
-    this.#limits = limits;
     this.#payloads = payloads;
     this.#dispatcher = dispatcher;
   }
 
-  get #now(): number {
-    return this.#tenure.now;
-  }
-
   refusal({ checkAfterMs = 0, delegation }: RequestOf<'prepareMessage'>): Fault | null {
     const { schedule, services } = this.#tenure;
-    const { delayMsMax } = this.#limits;
+    const { delayMsMax } = services.limits;
     if (!(checkAfterMs >= 0 && checkAfterMs <= delayMsMax))
       return fault('INVALID_REQUEST', `checkAfterMs is ${checkAfterMs}; expected 0 to ${delayMsMax}`);
     // Each takes a little less than a KiB of scheduler memory.
@@ -69,7 +62,7 @@ export class HalfMessageCalls {
       partition,
       group,
       delegation,
-      checkAfterMs = this.#limits.checkAfterMs,
+      checkAfterMs = this.#tenure.services.limits.checkAfterMs,
     }: RequestOf<'prepareMessage'>,
     id: number,
   ): Outcome {
@@ -80,8 +73,8 @@ export class HalfMessageCalls {
         ...message,
         type: 'half',
         group,
-        preparedAt: this.#now,
-        checkAt: this.#now + checkAfterMs,
+        preparedAt: this.#tenure.now,
+        checkAt: this.#tenure.now + checkAfterMs,
         checks: 0,
         ...(delegation && { user: delegation.runAs.user }),
       });
@@ -121,9 +114,9 @@ export class HalfMessageCalls {
   /** Counts and logs the messages whose last check-back has brought no decision. */
   reportAbandoned(): void {
     const { schedule, services } = this.#tenure;
-    const now = this.#now;
+    const now = this.#tenure.now;
     const abandoned = [...schedule.halves.undecided()].filter(
-      (half) => half.checks >= this.#limits.checksMax && half.checkAt <= now && !this.#reported.has(half),
+      (half) => half.checks >= services.limits.checksMax && half.checkAt <= now && !this.#reported.has(half),
     );
     if (abandoned.length === 0) return;
     for (const half of abandoned) this.#reported.add(half);
@@ -151,10 +144,10 @@ export class HalfMessageCalls {
 
   #due(request: RequestOf<'claimChecks'>): HalfMessage[] {
     const mayAnswer = this.#mayAnswer(request);
-    const now = this.#now;
+    const now = this.#tenure.now;
     const due: HalfMessage[] = [];
     for (const half of this.#tenure.schedule.halves.undecided(request.group)) {
-      const isDue = half.checkAt <= now && half.checks < this.#limits.checksMax;
+      const isDue = half.checkAt <= now && half.checks < this.#tenure.services.limits.checksMax;
       if (isDue && mayAnswer(half) && due.push(half) === CHECKS_PER_CLAIM_MAX) break;
     }
     return due;
@@ -176,7 +169,7 @@ export class HalfMessageCalls {
       if (!records.next() || schedule.halves.get(half) !== half || !mayAnswer(half)) continue;
       const { topic, partition, id } = half;
       const attempt = half.checks + 1;
-      services.log.propose({ ...half, checks: attempt, checkAt: this.#now + this.#limits.checkIntervalMs });
+      services.log.propose({ ...half, checks: attempt, checkAt: this.#tenure.now + services.limits.checkIntervalMs });
       checks.push({ topic, partition, id, attempt, key: records.key, value: records.value, headers: records.headers });
     }
     services.context.count('half_messages_checked', checks.length);
@@ -186,7 +179,9 @@ export class HalfMessageCalls {
   #decide({ topic, partition, id }: HalfId, commit: boolean): void {
     const { schedule, services } = this.#tenure;
     const handle = { topic, partition, id, deliverAt: HELD };
-    services.log.propose(commit ? { ...handle, type: 'rescheduled', to: this.#now } : { ...handle, type: 'cancelled' });
+    services.log.propose(
+      commit ? { ...handle, type: 'rescheduled', to: this.#tenure.now } : { ...handle, type: 'cancelled' },
+    );
     services.context.count(commit ? 'half_messages_committed' : 'half_messages_rolled_back', 1);
     if (commit) this.#dispatcher.wake(schedule.target(handle) as Target);
   }

@@ -36,7 +36,6 @@ import type { RepeatReport, RepeatsReply } from '../../src/requests/calls/schedu
 import type { RequestOf } from '../../src/requests/request.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import { partitionAt } from '../requests/topics.ts';
-import type { SchedulerLimits } from './contract.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { enterMessages } from './intake.ts';
 import type { PayloadLog } from './payload-log.ts';
@@ -58,7 +57,6 @@ const RETRY_MS = 500;
 
 export class Repeater {
   readonly #tenure: Tenure;
-  readonly #limits: SchedulerLimits;
   readonly #payloads: PayloadLog;
   readonly #dispatcher: Dispatcher;
   readonly #compiled = new WeakMap<RepeatTiming, Result<NextTick>>();
@@ -69,9 +67,8 @@ export class Repeater {
   #firing = 0;
   #timer: Timer | undefined;
 
-  constructor(tenure: Tenure, limits: SchedulerLimits, payloads: PayloadLog, dispatcher: Dispatcher) {
+  constructor(tenure: Tenure, payloads: PayloadLog, dispatcher: Dispatcher) {
     this.#tenure = tenure;
-    this.#limits = limits;
     this.#payloads = payloads;
     this.#dispatcher = dispatcher;
   }
@@ -79,10 +76,6 @@ export class Repeater {
   start(): void {
     this.realign(0);
     this.#scan();
-  }
-
-  get #now(): number {
-    return this.#tenure.now;
   }
 
   put(ask: RequestOf<'repeat'>, topic: Topic): Outcome {
@@ -94,7 +87,7 @@ export class Repeater {
     if (!next.ok) return next;
     const current = schedule.repeats.get(ask);
     if (current && ifVersion) return { ok: false, fault: alreadyExists(`repeating message ${quoteShort(name)}`) };
-    const nextAt = current && isSameTiming(current.timing, timing) ? current.nextAt : next.value(this.#now);
+    const nextAt = current && isSameTiming(current.timing, timing) ? current.nextAt : next.value(this.#tenure.now);
     if (nextAt === null)
       return failed('INVALID_REQUEST', `cron ${quoteShort(timing.cron ?? '')} matches no future time`);
     const repeat: Repeat = {
@@ -164,7 +157,7 @@ export class Repeater {
    * is more than two ticks away stems from a clock that was ahead. So does a first cron tick that is not the next match.
    */
   realign(shiftMs: number): void {
-    const now = this.#now;
+    const now = this.#tenure.now;
     for (const repeat of this.#tenure.schedule.repeats.all()) {
       const next = this.#compile(repeat.timing);
       if (!next.ok) continue;
@@ -257,7 +250,7 @@ export class Repeater {
   }
 
   #scan(): void {
-    const now = this.#now;
+    const now = this.#tenure.now;
     const all = this.#tenure.schedule.repeats.all();
     if (all.length === 0) return;
     const live = all.filter(({ topic }) => !this.#tenure.services.client.metadata.isKept(topic));
@@ -296,7 +289,7 @@ export class Repeater {
       if (!topic.ok && this.#isCurrent(repeat) && !this.#tenure.awaitsUndo(repeat.topic)) this.#remove(repeat);
       if (!topic.ok || !next.ok || !this.#isCurrent(repeat) || this.#obstacle(repeat, topic.value)) return done();
       const [steppedTo = 0] = context.time.steps.at(-1) ?? [];
-      const { times, nextAt } = dueTicks(repeat, next.value, this.#now, steppedTo);
+      const { times, nextAt } = dueTicks(repeat, next.value, this.#tenure.now, steppedTo);
       const denied = this.#denial(repeat, topic.value);
       if (denied !== null) {
         noteRefusal(context, 'delayed', topic.value.name, denied);
@@ -339,7 +332,7 @@ export class Repeater {
     const { schedule, services } = this.#tenure;
     const next = this.#compile(repeat.timing);
     if (!next.ok) return next.fault;
-    if (schedule.count >= this.#limits.messagesMax) return fault('SCHEDULER_FULL', 'the scheduler is full');
+    if (schedule.count >= services.limits.messagesMax) return fault('SCHEDULER_FULL', 'the scheduler is full');
     if (!schedule.charge.mayGrow(1)) return services.budget.refusal('SCHEDULER_FULL', 'another tick');
     if (services.client.writes.isWaiting(repeat.delegation?.runAs.user))
       return fault('OVERLOADED', 'the sender is over its produce quota');

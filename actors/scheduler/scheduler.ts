@@ -55,7 +55,6 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
   readonly #context: Context;
   readonly #client: BrokerClient;
   readonly #log: StateLog<ScheduleRecord>;
-  readonly #limits: SchedulerLimits;
   #tenure: Tenure;
   /** Null until this tenure's log is writable. */
   #calls: SchedulerCalls | null = null;
@@ -67,7 +66,6 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
 
   constructor(context: Context, partition: PartitionId, init: SchedulerInit) {
     this.#context = context;
-    this.#limits = init.schedulerLimits;
     this.#client = new BrokerClient(context, init);
     this.#log = new StateLog(context, partition, this, init.codec, init.metadata);
     this.#tenure = new Tenure({
@@ -75,6 +73,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
       partition,
       log: this.#log,
       client: this.#client,
+      limits: init.schedulerLimits,
       budget: init.schedulerBudget,
       crc32c: init.codec.crc32c,
       security: init.requests.security,
@@ -138,7 +137,7 @@ class Scheduler implements Actor, StateMachine<ScheduleRecord> {
 
   loaded(): void {
     if (this.#log.refusal === null && this.#client.topics.loaded && !this.#draining)
-      this.#calls ??= new SchedulerCalls(this.#tenure, this.#limits);
+      this.#calls ??= new SchedulerCalls(this.#tenure);
   }
 
   // ---- requests

@@ -18,6 +18,7 @@ import type { BrokerClient } from '../delivery/broker-client.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { StateLog } from '../state/log.ts';
+import type { SchedulerLimits } from './contract.ts';
 
 /** The parts of a scheduler that outlive a tenure. */
 export interface SchedulerServices {
@@ -25,6 +26,7 @@ export interface SchedulerServices {
   readonly partition: PartitionId;
   readonly log: StateLog<ScheduleRecord>;
   readonly client: BrokerClient;
+  readonly limits: SchedulerLimits;
   readonly budget: HeapBudget;
   readonly crc32c: Crc32c;
   readonly security: Security;
