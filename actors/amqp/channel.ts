@@ -190,12 +190,9 @@ export class Channel implements PublishingChannel {
         this.#receive(method);
       } else if (this.open) throw new AmqpError('UNEXPECTED_FRAME', `expected a method, got a frame of type ${type}`);
     } catch (error) {
-      this.#failInOrder(reasonOf(error), cause);
+      const why = reasonOf(error);
+      this.#afterPublishes(() => this.#fail(why, cause));
     }
-  }
-
-  #failInOrder(why: Reason, cause?: MethodName): void {
-    this.#afterPublishes(() => this.#fail(why, cause));
   }
 
   /** The commands that restore the channel in a new session. */
@@ -585,13 +582,10 @@ export class Channel implements PublishingChannel {
   #setPrefetch(method: Method<'basic.qos'>): void {
     const { prefetchSize, prefetchCount: count } = method;
     if (prefetchSize !== 0) throw new AmqpError('NOT_IMPLEMENTED', `prefetch_size!=0 (${prefetchSize})`);
-    if (method.global || this.#owner.traits.sharesPrefetch) {
-      this.#links.setPrefetch(
-        count,
-        this.#expect(method, () => this.#send({ name: 'basic.qos-ok' })),
-      );
-    } else {
-      const confirm = (): void => this.#send({ name: 'basic.qos-ok' });
+    const confirm = (): void => this.#send({ name: 'basic.qos-ok' });
+    if (method.global || this.#owner.traits.sharesPrefetch)
+      this.#links.setPrefetch(count, this.#expect(method, confirm));
+    else {
       this.#prefetch = count;
       // As in RabbitMQ, a limit per consumer replaces that of the channel.
       if (this.#links.hasPrefetch) this.#links.setPrefetch(0, this.#expect(method, confirm));

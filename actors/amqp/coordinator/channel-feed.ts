@@ -74,7 +74,7 @@ export class ChannelFeed {
   readonly #client: Client;
   readonly #id: ChannelId;
   readonly #owner: string;
-  readonly #credit: ChannelCredit;
+  readonly credit: ChannelCredit;
   readonly #subscriptions = new Map<number, Subscription>();
   /** The number of unacked messages, by queue id. */
   readonly #leased = new UnackedCounts();
@@ -86,13 +86,13 @@ export class ChannelFeed {
     this.#client = client;
     this.#id = id;
     this.#owner = `${client.connection}/${id}`;
-    this.#credit = new ChannelCredit(() => client.push({ type: 'amqpStarved', origin: this.#originOf(0, 0) }));
+    this.credit = new ChannelCredit(() => client.push({ type: 'amqpStarved', origin: this.#originOf(0, 0) }));
   }
 
   *handOver(): Generator<ChannelNote> {
     const channel = this.#id;
     yield { op: 'held', channel, byQueue: this.#leased.list(), byConsumer: this.#unacked.list() };
-    yield { op: 'prefetch', channel, ...this.#credit.prefetch };
+    yield { op: 'prefetch', channel, ...this.credit.prefetch };
     for (const { command, cursor } of this.#subscriptions.values())
       yield { ...command, resumeAt: cursor?.position ?? null };
   }
@@ -105,19 +105,11 @@ export class ChannelFeed {
   /** @param count settled deliveries; negative for those that the client holds from another coordinator. */
   addCredit(consumer: number, count: number): void {
     this.#unacked.add(consumer, -count);
-    this.#credit.settled(count);
+    this.credit.settled(count);
     const subscription = this.#subscriptions.get(consumer);
     if (subscription === undefined) return;
     subscription.credit.messages += count;
     subscription.wake();
-  }
-
-  setPrefetch(command: PrefetchCommand): void {
-    this.#credit.setLimit(command);
-  }
-
-  borrow(count: number, done: () => void): void {
-    this.#credit.borrow(count, done);
   }
 
   consume(command: ConsumeCommand): Answer {
@@ -130,7 +122,7 @@ export class ChannelFeed {
     const args = consumerArguments(command.method.args, subject, queue.isStream, host.context.now());
     const origin = this.#originOf(command.consumer, queue.handle.id);
     const wake = (): void => (subscription.cursor ?? queue.handle).wake();
-    const claim = new Claim(client.window, noAck ? null : this.#credit, wake);
+    const claim = new Claim(client.window, noAck ? null : this.credit, wake);
     const prefetch = noAck ? UNLIMITED : command.prefetch || UNLIMITED;
     const subscription: Subscription = {
       command,
@@ -199,7 +191,7 @@ export class ChannelFeed {
       throw new AmqpError('PRECONDITION_FAILED', `${subject} has ${CONSUMERS_PER_QUEUE_MAX} consumers`);
     if (queue.isStream && noAck)
       throw new AmqpError('NOT_IMPLEMENTED', 'automatic acknowledgement not supported by stream queues');
-    if (queue.isStream && prefetch === 0 && !this.#credit.isLimited)
+    if (queue.isStream && prefetch === 0 && !this.credit.isLimited)
       throw new AmqpError('PRECONDITION_FAILED', `consumer prefetch count is not set for stream ${subject}`);
     return queue;
   }

@@ -16,7 +16,7 @@ import { tableToJson } from '../../../src/protocols/amqp/json.ts';
 import { type Binding, bindingId } from '../../../src/protocols/amqp/matchers.ts';
 import { effectiveDefinition, type Governors } from '../../../src/protocols/amqp/policies.ts';
 import type { Client } from './client.ts';
-import { countAll, type RemoteCounts, visibleTo } from './reports.ts';
+import { countAll, type RemoteCounts, seesBinding, visibleTo } from './reports.ts';
 import { NO_COUNTS } from './sync.ts';
 import type { QueueCounts } from './traffic.ts';
 import { addTraffic, NO_STATISTICS, noTraffic } from './traffic.ts';
@@ -155,14 +155,8 @@ export function report(
       ];
     });
     const all = [...(touching === undefined ? vhost.bindings.values() : new Set(touching))];
-    respond(
-      ok(
-        page(
-          all.filter((one) => sees('exchange', one.source) && sees(one.destinationType, one.destination)),
-          bindingRow,
-        ),
-      ),
-    );
+    const seen = all.filter((one) => seesBinding(sees, one));
+    respond(ok(page(seen, bindingRow)));
   } else if (kind === 'policies') {
     const scope = policyScope(vhost.name);
     const maySee = seesAll || security.authorize(principal, 'describeConfigs', scope) === null;

@@ -44,16 +44,8 @@ let lastSession = 0;
 
 export function manage(role: Role, command: ManageCommand, from: Address, respond: Respond): void {
   const { vhost, principal, action } = command;
-  const attach = {
-    op: 'attach',
-    vhost,
-    principal,
-    connection: `management-${++lastSession}`,
-    epoch: 0,
-    resume: [],
-    unacked: [],
-  } as const;
-  const session = new Session(new Client(role, from, attach));
+  const identity = { vhost, principal, connection: `management-${++lastSession}`, epoch: 0 };
+  const session = new Session(new Client(role, from, identity));
   session.client.mayConsumeNextQueue = false;
   const finish: Respond = (result) => {
     session.close(false);
@@ -231,16 +223,8 @@ function methodOf(
     const { ifUnused, ifEmpty } = change;
     if (change.change === 'deleteExchange')
       return [{ ...FLAGS, name: 'exchange.delete', exchange: name, ifUnused }, { existed }];
-    return [
-      {
-        ...FLAGS,
-        name: change.change === 'purge' ? 'queue.purge' : 'queue.delete',
-        queue: name,
-        ifUnused,
-        ifEmpty,
-      } as TopologyMethod,
-      { existed },
-    ];
+    const removal = change.change === 'purge' ? 'queue.purge' : 'queue.delete';
+    return [{ ...FLAGS, name: removal, queue: name, ifUnused, ifEmpty } as TopologyMethod, { existed }];
   }
   const common = {
     ...FLAGS,

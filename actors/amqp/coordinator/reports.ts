@@ -6,6 +6,7 @@ import { CLUSTER, type Principal, type Security } from '../../../src/model/acces
 import { qualifiedName } from '../../../src/model/amqp/mapping.ts';
 import type { AmqpQuery, AmqpRows } from '../../../src/model/amqp/reports.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
+import type { Binding } from '../../../src/protocols/amqp/matchers.ts';
 import { gather } from '../../messaging/gather.ts';
 import { REPLY_TO } from '../contract.ts';
 import type { Primary } from './primary.ts';
@@ -24,6 +25,9 @@ export function visibleTo(security: Security, principal: Principal | undefined, 
     !name.startsWith(REPLY_TO) &&
     (seesAll || security.authorize(principal, 'describe', rightOn('describe', type, vhost, name)) === null);
 }
+
+export const seesBinding = (sees: ReturnType<typeof visibleTo>, binding: Binding): boolean =>
+  sees('exchange', binding.source) && sees(binding.destinationType, binding.destination);
 
 export function listTopology(
   primary: Primary | undefined,
@@ -48,10 +52,7 @@ export function listTopology(
   const finish = (rows: readonly AmqpRows[keyof AmqpRows][]): void =>
     respond(ok({ items: sort ? sortItems(rows, sort).slice(offset, offset + limit) : rows, total }));
   if (kind === 'bindings') {
-    const bindings = select(
-      vhost.bindings,
-      (one) => sees('exchange', one.source) && sees(one.destinationType, one.destination),
-    );
+    const bindings = select(vhost.bindings, (one) => seesBinding(sees, one));
     finish(bindings.map(({ args: _, runAs: __, ...row }) => row));
   } else if (kind === 'exchanges') {
     const exchanges = select(vhost.exchanges, ({ definition }) => sees('exchange', definition.name));

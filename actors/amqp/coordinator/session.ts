@@ -312,11 +312,11 @@ export class Session {
         this.#count(command.queue, respond);
         break;
       case 'prefetch':
-        this.#channel(command.channel).setPrefetch(command);
+        this.#channel(command.channel).credit.setLimit(command);
         respond(DONE);
         break;
       case 'lend':
-        this.#channel(command.channel).borrow(command.count, () => respond(DONE));
+        this.#channel(command.channel).credit.borrow(command.count, () => respond(DONE));
         break;
       case 'cancel':
         if (this.#channels.get(command.channel)?.cancel(command.consumer)?.definition.autoDelete) this.#define(respond);

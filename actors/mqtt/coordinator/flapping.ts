@@ -2,7 +2,6 @@
 
 import type { HeapCharge } from '../../../src/model/budgets/heap-charge.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { MqttOptions } from '../../../src/model/mqtt/options.ts';
 import type { ExtensionHost } from '../../queue-coordinator/extension.ts';
 
 /** The oldest ids are forgotten beyond this size. */
@@ -13,15 +12,13 @@ const FREE_MEMORY_SHARE = 1 / 64;
 const ENTRY_BYTES = 140;
 
 export class FlappingDetector {
-  readonly #options: MqttOptions;
   readonly #clients = new Map<string, { connects: number; until: number }>();
   readonly #host: ExtensionHost;
   readonly #charge: HeapCharge;
 
-  constructor(host: ExtensionHost, options: MqttOptions) {
+  constructor(host: ExtensionHost) {
     this.#host = host;
     this.#charge = host.openCharge();
-    this.#options = options;
   }
 
   trim(): void {
@@ -35,7 +32,7 @@ export class FlappingDetector {
 
   /** Counts a connection attempt, and returns a fault while the client id is banned. */
   connecting(client: string, now: number): Fault | null {
-    const { flappingConnectsMax, flappingWindowMs, flappingBanMs } = this.#options;
+    const { flappingConnectsMax, flappingWindowMs, flappingBanMs } = this.#host.init.mqtt;
     if (flappingConnectsMax === 0) return null;
     const known = this.#clients.get(client);
     const entry = known !== undefined && known.until > now ? known : { connects: 0, until: now + flappingWindowMs };

@@ -86,7 +86,7 @@ export class Lifecycle {
     this.#store = store;
     this.#wills = wills;
     this.#handover = handover;
-    this.#flapping = new FlappingDetector(environment.host, environment.options);
+    this.#flapping = new FlappingDetector(environment.host);
     this.#graceEnds = new Deadlines(environment.host, (session) => this.#giveUp(session));
     this.#expiries = new Deadlines(environment.host, (session) => {
       environment.totals.expired++;

@@ -474,20 +474,10 @@ export class RetainedStore implements Consumer {
     if (failure?.retryable) return false;
     if (failure !== null) host.context.count('mqtt_retained_refused', 1);
     if (value === null || failure !== null) propose({ type: 'retainedDeleted', name });
-    else
-      propose({
-        type: 'retained',
-        name,
-        qos: qosOf(headers),
-        expiresAt: expiryOf(headers),
-        topic,
-        log,
-        offset,
-        sourceLog,
-        sourceOffset,
-        ...(user !== undefined && { user }),
-        ...(app && { bytes: contentBytes(copy) }),
-      } satisfies RetainedRecord);
+    else {
+      const entry = { name, qos: qosOf(headers), expiresAt: expiryOf(headers), topic, log, offset };
+      propose(recordOf({ ...entry, sourceLog, sourceOffset, user, ...(app && { bytes: contentBytes(copy) }) }));
+    }
     return true;
   }
 
