@@ -5,6 +5,7 @@
 import { assert } from '../../src/base/assert.ts';
 import { join } from '../../src/base/copy.ts';
 import { BLOCK_BYTES, GIB } from '../../src/model/limits.ts';
+import { totalLength } from '../../src/records/payload.ts';
 import { Replacements } from '../disk/atomic-replace.ts';
 import { diskError } from '../disk/disk-error.ts';
 import { assertAligned, assertPosition, refuseEntry, refusePath } from '../disk/disk-rules.ts';
@@ -33,10 +34,6 @@ export interface SimulatedDiskOptions {
 export type CrashKind = 'process' | 'power' | 'remount';
 
 type Outcome<T> = { readonly value: T; readonly error?: never } | { readonly error: DiskError; readonly value?: never };
-/** A pending operation, which a crash may apply in part. */
-interface Call {
-  readonly interrupted: () => void;
-}
 /** The faults injected into one operation. */
 interface InjectedFaults {
   readonly error: DiskError | null;
@@ -62,7 +59,8 @@ export class SimulatedDisk implements Disk {
   readonly #random: SeededRandom;
   readonly #latencyMs: readonly [number, number];
   #capacityBytes: number;
-  readonly #calls = new Set<Call>();
+  /** For each pending operation, the part of it that a crash may apply. */
+  readonly #pending = new Set<() => void>();
   readonly #replacements = new Replacements(this);
   #tree = new Tree();
   #incarnation = 0;
@@ -80,7 +78,7 @@ export class SimulatedDisk implements Disk {
   crash(kind: CrashKind): SimulatedDisk {
     assert(!this.#dead, 'the disk has already crashed');
     this.#dead = true;
-    for (const call of this.#calls) if (this.#random.chance(0.5)) call.interrupted();
+    for (const interrupted of this.#pending) if (this.#random.chance(0.5)) interrupted();
     const next = new SimulatedDisk(this.#options, this.faults);
     next.#capacityBytes = this.#capacityBytes;
     next.device = this.device;
@@ -161,7 +159,7 @@ export class SimulatedDisk implements Disk {
         return outcome;
       },
       () => this.#writePart(node.inode, bytes(), position),
-      this.device?.write(node, position, lengthOf(views)),
+      this.device?.write(node, position, totalLength(views)),
     );
   }
 
@@ -201,12 +199,11 @@ export class SimulatedDisk implements Disk {
   truncate(file: DiskFile, length: number, done: Done): void {
     const node = this.#own(file);
     assertPosition(length);
-    const run = (): void => this.#resize(node.inode, () => node.inode.truncate(length));
     const act = ({ error }: InjectedFaults): Outcome<undefined> => {
       if (error !== null) return { error };
       if (!node.writable) return { error: diskError('EINVAL', `${file.path} is open for reading`) };
       if (length - node.inode.live.length > this.#freeBytes()) return { error: this.#full(file.path) };
-      run();
+      this.#resize(node.inode, () => node.inode.truncate(length));
       return { value: undefined };
     };
     this.#onFile('truncate', node, done, act, () => act(NO_FAULTS));
@@ -317,15 +314,14 @@ export class SimulatedDisk implements Disk {
     const effects = this.faults.take(operation, path);
     let ms = deviceMs + this.#random.between(...this.#latencyMs);
     for (const effect of effects) if (effect.kind === 'slow') ms += effect.ms;
-    const call: Call = { interrupted };
-    this.#calls.add(call);
+    this.#pending.add(interrupted);
     const complete = (): void => {
       if (this.#dead) return;
       if (effects.some((effect) => effect.kind === 'hang' && effect.lasts())) {
         this.#options.clock.after(HANG_POLL_MS, complete);
         return;
       }
-      this.#calls.delete(call);
+      this.#pending.delete(interrupted);
       const { error, value } = act(combineEffects(effects, operation, path));
       this.#options.trace?.(`${this.#options.clock.monotonic()} ${operation} ${path} ${error?.code ?? 'ok'}`);
       if (error === undefined) done(null, value as T);
@@ -431,5 +427,3 @@ function combineEffects(effects: readonly DiskEffect[], operation: DiskOperation
 function result(error: DiskError | null): Outcome<undefined> {
   return error === null ? { value: undefined } : { error };
 }
-
-const lengthOf = (views: readonly Uint8Array[]): number => views.reduce((sum, view) => sum + view.length, 0);

@@ -10,8 +10,10 @@ type Change =
   | { readonly kind: 'truncate'; readonly length: number };
 
 /** What a power loss does to unsynced changes: drops all, keeps all, or keeps random sectors. */
-export type PowerLossOutcome = 'lost' | 'kept' | 'torn';
-export const POWER_LOSS_OUTCOMES: readonly PowerLossOutcome[] = ['lost', 'kept', 'torn'];
+const OUTCOMES = ['lost', 'kept', 'torn'] as const;
+type PowerLossOutcome = (typeof OUTCOMES)[number];
+
+export const randomOutcome = (random: SeededRandom) => OUTCOMES[random.below(OUTCOMES.length)] as PowerLossOutcome;
 
 export class Inode {
   readonly kind = 'file';

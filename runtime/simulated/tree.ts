@@ -6,7 +6,7 @@ import { diskError } from '../disk/disk-error.ts';
 import { folderOf } from '../disk/disk-rules.ts';
 import type { DiskError } from '../ports.ts';
 import type { SparseBytes } from './bytes.ts';
-import { Inode, POWER_LOSS_OUTCOMES, type PowerLossOutcome } from './inode.ts';
+import { Inode, randomOutcome } from './inode.ts';
 import type { SeededRandom } from './random.ts';
 
 export class Folder {
@@ -65,8 +65,8 @@ export class Tree {
   }
 
   /** Returns all linked files, sorted by path. */
-  files(): Inode[] {
-    return filesBelow(this.root);
+  files(folder = this.root): Inode[] {
+    return [...folder.entries].sort(byName).flatMap(([, node]) => (node instanceof Folder ? this.files(node) : [node]));
   }
 
   backUp(folder = this.root, prefix = ''): DiskBackup {
@@ -164,7 +164,7 @@ export class Tree {
 
   /** Returns the tree as it is after a power loss. This instance must not be used afterwards. */
   survivor(random: SeededRandom): Tree {
-    const outcome = POWER_LOSS_OUTCOMES[random.below(POWER_LOSS_OUTCOMES.length)] as PowerLossOutcome;
+    const outcome = randomOutcome(random);
     for (const change of this.#pending) {
       if (outcome === 'kept' || (outcome === 'torn' && random.chance(0.5))) change.apply();
     }
@@ -185,10 +185,7 @@ export class Tree {
         this.#settle(to, name, folder);
         this.#copy(node, folder, copied, random);
       } else {
-        const known = copied.get(node);
-        const inode =
-          known ??
-          node.survivor(POWER_LOSS_OUTCOMES[random.below(POWER_LOSS_OUTCOMES.length)] as PowerLossOutcome, random);
+        const inode = copied.get(node) ?? node.survivor(randomOutcome(random), random);
         copied.set(node, inode);
         this.#settle(to, name, inode);
       }
@@ -220,11 +217,6 @@ export class Tree {
     apply((folder) => folder.entries);
     this.#pending.push({ folders, apply: () => apply((folder) => folder.durable) });
   }
-}
-
-function filesBelow(folder: Folder): Inode[] {
-  const nodes = [...folder.entries].sort(byName).map(([, node]) => node);
-  return nodes.flatMap((node) => (node instanceof Folder ? filesBelow(node) : [node]));
 }
 
 function refuseReplacement(node: Node, replaced: Node, to: string): DiskError | null {
