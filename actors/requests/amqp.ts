@@ -13,9 +13,10 @@ import { managementAction, vhostRecord } from '../../src/requests/calls/amqp.ts'
 import type { RequestOf } from '../../src/requests/request.ts';
 import { type Shape, ValidationContext } from '../../src/requests/shapes/shape.ts';
 import { AMQP_EXTENSION } from '../amqp/contract.ts';
-import { askCoordinator, commandResult } from './ask-queue-coordinator.ts';
+import type { Task } from '../messaging/task.ts';
+import { askCommand } from './ask-queue-coordinator.ts';
 import { updateDocument } from './named-queues/parts.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { handlerOf, type RequestContext } from './request-context.ts';
 
 const DOCUMENT_CHARS_MAX = 8_192;
 const VHOSTS_MAX = 1_000;
@@ -84,43 +85,32 @@ function checkDocument(
     : failed('INVALID_REQUEST', `there may be ${VHOSTS_MAX} virtual hosts`);
 }
 
-export function amqpCall(context: RequestContext, request: RequestOf<'amqp'>, done: Done): void {
-  const { action, name } = request;
+export const amqpCall = handlerOf(function* (context, request: RequestOf<'amqp'>) {
+  const result = yield* serve(context, request);
+  return result.ok ? ok({ call: 'amqp', json: JSON.stringify(result.value) }) : result;
+});
+
+function* serve(context: RequestContext, request: RequestOf<'amqp'>): Task<Result<unknown>> {
+  const { action, name, validateOnly, undo } = request;
   const options = context.amqp;
   const given = parse(request.json);
-  const respond = (result: Result<unknown>): void =>
-    result.ok ? done({ call: 'amqp', json: JSON.stringify(result.value) }, NO_HOLDS) : refuse(done, result.fault);
-  if (!given.ok) respond(given);
-  else if (options === undefined) respond(failed('INVALID_REQUEST', 'this node has no AMQP settings'));
-  else if (request.validateOnly && action !== 'change')
-    respond(failed('INVALID_REQUEST', `validateOnly needs the action change, got ${action}`));
-  else if (action === 'vhosts') respond(ok(listing(context, options)));
-  else if (action === 'write') {
+  if (!given.ok) return given;
+  if (options === undefined) return failed('INVALID_REQUEST', 'this node has no AMQP settings');
+  if (validateOnly && action !== 'change')
+    return failed('INVALID_REQUEST', `validateOnly needs the action change, got ${action}`);
+  if (action === 'vhosts') return ok(listing(context, options));
+  if (action === 'write') {
     const decide = (): Result<unknown> => checkDocument(context, options, request, given.value);
-    updateDocument(context, { namespace: AMQP_DOCUMENTS, key: name }, decide, done, () => respond(ok(null)));
-  } else {
-    const checked = check(managementAction, { ...(given.value as object), action });
-    const vhost = findVhost(options, context.metadata.documents, name);
-    const principal = context.principal?.() ?? { user: ANONYMOUS, address: '' };
-    if (!checked.ok) respond(checked);
-    else if (vhost === undefined || (vhost.deleting && action !== 'clear'))
-      respond(ok({ error: { replyCode: 404, replyText: `NOT_FOUND - no vhost '${name}'` } }));
-    else {
-      const { validateOnly, undo } = request;
-      const command = {
-        op: 'manage',
-        vhost: name,
-        principal,
-        action: checked.value,
-        ...(validateOnly && { validateOnly }),
-        ...(undo && { undo }),
-      };
-      askCoordinator(
-        context,
-        coordinatorOfScope(name),
-        { call: 'queueCommand', extension: AMQP_EXTENSION, scope: name, command },
-        (reply) => respond(commandResult(reply)),
-      );
-    }
+    const written = yield* updateDocument(context, { namespace: AMQP_DOCUMENTS, key: name }, decide);
+    return written.ok ? ok(null) : written;
   }
+  const checked = check(managementAction, { ...(given.value as object), action });
+  if (!checked.ok) return checked;
+  const vhost = findVhost(options, context.metadata.documents, name);
+  if (vhost === undefined || (vhost.deleting && action !== 'clear'))
+    return ok({ error: { replyCode: 404, replyText: `NOT_FOUND - no vhost '${name}'` } });
+  const principal = context.principal?.() ?? { user: ANONYMOUS, address: '' };
+  const mode = { ...(validateOnly && { validateOnly }), ...(undo && { undo }) };
+  const command = { op: 'manage', vhost: name, principal, action: checked.value, ...mode };
+  return yield* askCommand(context, coordinatorOfScope(name), { extension: AMQP_EXTENSION, scope: name, command });
 }

@@ -8,6 +8,7 @@ import type { QueueReply, QueueRequest } from '../../src/requests/calls/queues.t
 import { queueLogsInUse } from '../delivery/in-use.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
+import { type Task, wait } from '../messaging/task.ts';
 import { MQTT_EXTENSION } from '../mqtt/contract.ts';
 import {
   NO_REPLY,
@@ -60,6 +61,16 @@ export const queuesIn = (replies: readonly QueueReply[]): QueueReport[] =>
 /** Unwraps the reply to a `queueCommand`. */
 export const commandResult = <T>(reply: Result<QueueReply>): Result<T> =>
   reply.ok ? ok((reply.value as { result: T }).result) : reply;
+
+/** Sends a `queueCommand` with {@link askCoordinator}, and returns its result. */
+export function* askCommand<T>(
+  context: RequestContext,
+  log: PartitionId,
+  command: Omit<Extract<QueueRequest, { call: 'queueCommand' }>, 'call'>,
+): Task<Result<T>> {
+  const request = { call: 'queueCommand', ...command } as const;
+  return commandResult(yield* wait<Result<QueueReply>>((resume) => askCoordinator(context, log, request, resume)));
+}
 
 /** Follows a coordinator that moves as planned. MQTT connections do that themselves, to resume their sessions first. */
 export function askCoordinator(

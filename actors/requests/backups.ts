@@ -20,14 +20,14 @@ import {
   SUCCEEDED,
 } from '../../src/model/operations/backup.ts';
 import { checkRange } from '../../src/records/batch-range.ts';
-import type { BackupsReply, BackupsRequest, LogId, RestoreNeeds } from '../../src/requests/calls/backups.ts';
+import type { BackupsRequest, LogId, RestoreNeeds } from '../../src/requests/calls/backups.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { restoredOffsets, restoredQueue, restoredState } from '../../src/requests/shapes/restored-state.ts';
 import { ValidationContext } from '../../src/requests/shapes/shape.ts';
-import { ask, runTask, type Task } from '../messaging/task.ts';
+import type { Task } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
-import { catalogStep, type Done, type RequestContext, refuse, respondTo } from './request-context.ts';
+import { askPartition, catalogStep, handlerOf, type RequestContext, type Serving } from './request-context.ts';
 import { checkQueue, forward, inspect, restoreOffsets, type StepResult, takeNames } from './restore-consumers.ts';
 
 /** Below the time after which a client gives up its connection. */
@@ -35,29 +35,21 @@ const WAIT_MS = 20_000;
 const BACKUPS_MAX = 16;
 const NO_BYTES = new Uint8Array(0);
 
-type Handler = Task<Result<BackupsReply>>;
-
-export function backupCall(context: RequestContext, request: BackupsRequest, done: Done): void {
+export const backupCall = handlerOf(function* (context, request: BackupsRequest) {
   const { loaded, registered } = context.metadata;
-  if (!loaded || !registered) refuse(done, fault('UNAVAILABLE', 'the node is starting'));
-  else runTask(handle(context, request), respondTo(done));
-}
-
-function handle(context: RequestContext, request: BackupsRequest): Handler {
-  if (request.call === 'backup') return backup(context, request);
-  if (request.call === 'readLog') return readLog(context, request);
-  return request.call === 'restore' ? restore(context, request) : appendAt(context, request);
-}
+  if (!loaded || !registered) return failed('UNAVAILABLE', 'the node is starting');
+  if (request.call === 'backup') return yield* backup(context, request);
+  if (request.call === 'readLog') return yield* readLog(context, request);
+  return yield* request.call === 'restore' ? restore(context, request) : appendAt(context, request);
+});
 
 export function* askLog<Type extends PartitionResponse['type']>(
   context: RequestContext,
   one: LogId,
   call: Unnumbered<PartitionRequest>,
-): Task<Result<PartitionResponse & { type: Type }>> {
-  const leader = context.topics.addressOf(one.log);
-  const deadline = context.monotonic() + WAIT_MS;
-  const response = yield* ask<PartitionRequest, PartitionResponse>(context.actor, leader, call, deadline);
-  if (response.type !== 'refused') return ok(response as never);
+): Task<Result<Extract<PartitionResponse, { readonly type: Type }>>> {
+  const response = yield* askPartition<Type>(context, one.log, call, WAIT_MS);
+  if (response.ok) return response;
   const { code, message } = response.fault;
   // A former replica may not know a partition that still exists. If it was deleted, the retry finds no topic.
   return failed(code === 'UNKNOWN_PARTITION' ? 'UNAVAILABLE' : code, `${nameOf(context, one)}: ${message}`);
@@ -85,7 +77,7 @@ export function* writePins(context: RequestContext, writes: DocumentWrite[], dea
   return written.ok ? ok(written.value.version) : written;
 }
 
-function* backup(context: RequestContext, { action, id }: RequestOf<'backup'>): Handler {
+function* backup(context: RequestContext, { action, id }: RequestOf<'backup'>): Serving {
   const key = pinKey(id);
   const pin = (): DocumentWrite => ({ key, json: String(Math.floor(context.now()) + PIN_MS) });
   const isOver = action === 'end' || action === 'succeeded';
@@ -111,7 +103,7 @@ function checkBegin(context: RequestContext): Fault | null {
   return fault('INVALID_REQUEST', `${BACKUPS_MAX} backups are running or were killed within ${PIN_MS / 1_000} s`);
 }
 
-function* readLog(context: RequestContext, asked: RequestOf<'readLog'>): Handler {
+function* readLog(context: RequestContext, asked: RequestOf<'readLog'>): Serving {
   const { offset, bytesMax } = asked;
   const refusal = checkPin(context, asked.id) ?? checkLog(context, asked);
   if (refusal !== null) return { ok: false, fault: refusal };
@@ -163,7 +155,7 @@ function checkInterceptors({ plugins }: RequestContext, record: unknown): Fault 
   };
 }
 
-function* restore(context: RequestContext, asked: RequestOf<'restore'>): Handler {
+function* restore(context: RequestContext, asked: RequestOf<'restore'>): Serving {
   const { batchBytesMax = BATCH_BYTES_MAX, keyIds = [] } = context.facts;
   const refusal = asked.needs && checkNeeds(context, asked.needs, batchBytesMax);
   if (refusal) return { ok: false, fault: refusal };
@@ -224,7 +216,7 @@ function* decide(context: RequestContext, step: RestoreStep, validateOnly = fals
   return ok({ startedAt, notes, ...(into && { into }) });
 }
 
-function* appendAt(context: RequestContext, asked: RequestOf<'appendAt'>): Handler {
+function* appendAt(context: RequestContext, asked: RequestOf<'appendAt'>): Serving {
   const { start, end, bytes, begin } = asked;
   const isWhole = isRestoring(context.metadata.documents);
   const link = context.metadata.topic(asked.topic)?.mirror;

@@ -2,9 +2,8 @@
 
 import { denyIndirect, mappingRights, recordedUser } from '../../src/core/access/indirect.ts';
 import type { Keeping } from '../../src/core/catalog/kept-topics.ts';
-import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { fault, ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
 import { listThrottles, RATES } from '../../src/model/metadata/throttles.ts';
 import { CONDITION_UNSUPPORTED } from '../../src/model/metadata/versions.ts';
 import { isStateTopic } from '../../src/model/mirror/link.ts';
@@ -16,27 +15,26 @@ import { type Reply, type ReplyOf, type RequestOf, rulesOf } from '../../src/req
 import type { CatalogCall } from '../messaging/ask-catalog.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
-import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { askLeaders } from './key-placement.ts';
 import { withMqttStarted } from './mqtt-start.ts';
 import {
   allowanceOf,
-  askCatalogOrRefuse,
+  catalogStep,
   chargeInFlight,
   type Done,
-  gatherWhole,
+  handlerOf,
   NO_HOLDS,
   type RequestContext,
   refuse,
 } from './request-context.ts';
 import { denyAfterWait } from './request-guard.ts';
-import { changeSettings } from './retention-changes.ts';
+import { submitSettings } from './retention-changes.ts';
 import { keepingOf } from './undo/topics.ts';
 
 type ChangeRequest = RequestOf<'createTopic'> | RequestOf<'alterTopic'> | RequestOf<'deleteTopic'>;
 
 /** How long a new mapping waits for partitions that have no leader. */
 const ENDS_MS_MAX = 15_000;
-const ENDS_RETRY_MS = 100;
 
 export function resolve(context: RequestContext, request: RequestOf<'resolve'>, done: Done): void {
   const { names, ids = [], create, internal } = request;
@@ -100,36 +98,20 @@ const settingsAfter = (
 
 /** The mapping starts at the present end offsets, so it covers every record that is written after the response. */
 function addMapping(context: RequestContext, request: RequestOf<'alterTopic'>, topic: Topic, respond: Done): void {
-  const { security, actor } = context;
-  const { length } = topic.partitions;
-  const done = chargeInFlight(context, length, respond);
+  const done = chargeInFlight(context, topic.partitions.length, respond);
   if (done === null) return;
-  const deadline = context.monotonic() + ENDS_MS_MAX;
-  const settle = gatherWhole<number>(length, done, (offsets) => {
+  runTask(askLeaders<'found'>(context, topic.partitions, { type: 'find', at: 'end' }, ENDS_MS_MAX), (ends) => {
+    const offsets: number[] = [];
+    for (const [index, end] of ends.entries()) {
+      const need = `a mapping needs the end offset of partition ${index} of ${topic.name}`;
+      if (!end.ok) return refuse(done, fault('UNAVAILABLE', `${need}: ${end.fault.message}`));
+      offsets.push(end.value.offset);
+    }
     const principal = request.principal ?? context.principal?.();
-    const denied = security && principal && denyAfterWait(security, principal, rulesOf(request).needs(request));
+    const denied = principal && denyAfterWait(context.security, principal, rulesOf(request).needs(request));
     if (denied) refuse(done, denied);
     else submit(context, request, done, { ends: { topic: topic.id, offsets } });
   });
-  const find = (log: PartitionId, index: number): void =>
-    void actor.ask<PartitionRequest, PartitionResponse & { type: 'found' }>(
-      () => context.topics.addressOf(log),
-      { type: 'find', at: 'end' },
-      (response) => {
-        if (response.type === 'found') settle(index, ok(response.offset));
-        else
-          settle(
-            index,
-            failed(
-              'UNAVAILABLE',
-              `a mapping needs the end offset of partition ${index} of ${topic.name}: ${response.fault.message}`,
-            ),
-          );
-      },
-      deadline,
-      ENDS_RETRY_MS,
-    );
-  topic.partitions.forEach(find);
 }
 
 function submit(
@@ -145,14 +127,16 @@ function submit(
     return;
   }
   const change = { ...changeOf(request), ...users.value, ...found };
-  // The cast is needed because each reply type has its own literal `call`.
-  const respond = ({ topic }: { topic: Topic }): void => done({ call, topic } as Reply, NO_HOLDS);
-  // The producers of a topic that gets a mapping have resolved it before.
-  if (change.type === 'alter')
-    changeSettings<'changed'>(context, change, done, (changed) =>
-      'ends' in change ? withMqttStarted(context, changed.topic, () => respond(changed)) : respond(changed),
-    );
-  else askCatalogOrRefuse<'changed'>(context, change, done, respond);
+  const submitted =
+    change.type === 'alter' ? submitSettings<'changed'>(context, change) : catalogStep<'changed'>(context, change);
+  runTask(submitted, (changed) => {
+    if (!changed.ok) return refuse(done, changed.fault);
+    // The cast is needed because each reply type has its own literal `call`.
+    const respond = (): void => done({ call, topic: changed.value.topic } as Reply, NO_HOLDS);
+    // The producers of a topic that gets a mapping have resolved it before.
+    if ('ends' in change) withMqttStarted(context, changed.value.topic, respond);
+    else respond();
+  });
 }
 
 /** Checks a new mapping, and returns the users that the topic records. */
@@ -184,25 +168,20 @@ function changeOf(request: ChangeRequest): CatalogCall {
   }
 }
 
-export function producer(context: RequestContext, done: Done): void {
-  askCatalogOrRefuse<'producer'>(context, { type: 'producer' }, done, ({ producerId, epoch }) =>
-    done({ call: 'producer', producerId, epoch }, NO_HOLDS),
-  );
-}
+export const producer = handlerOf(function* (context) {
+  const reply = yield* catalogStep<'producer'>(context, { type: 'producer' });
+  return reply.ok ? ok({ call: 'producer', producerId: reply.value.producerId, epoch: reply.value.epoch }) : reply;
+});
 
-/** Reads or alters topic defaults. They are not cached, so every call goes to the catalog. */
-export function defaultsCall(
-  context: RequestContext,
-  asked: RequestOf<'defaults'> | RequestOf<'alterDefaults'>,
-  done: Done,
-): void {
-  if (asked.call === 'defaults')
-    askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
-      done({ call: 'defaults', altered, throttles: listThrottles(context.metadata.documents, RATES) }, NO_HOLDS),
-    );
-  else {
-    const { change, validateOnly = false, undo } = asked;
-    const alter = { type: 'alterDefaults', change, validateOnly, ...(undo && { undo }) } as const;
-    changeSettings(context, alter, done, () => done({ call: 'alterDefaults' }, NO_HOLDS));
-  }
-}
+/** Topic defaults are not cached, so every call goes to the catalog. */
+export const defaults = handlerOf(function* (context) {
+  const reply = yield* catalogStep<'defaults'>(context, { type: 'defaults' });
+  const throttles = listThrottles(context.metadata.documents, RATES);
+  return reply.ok ? ok({ call: 'defaults', altered: reply.value.altered, throttles }) : reply;
+});
+
+export const alterDefaults = handlerOf(function* (context, request: RequestOf<'alterDefaults'>) {
+  const { call, change, validateOnly = false, undo } = request;
+  const altered = yield* submitSettings(context, { type: call, change, validateOnly, ...(undo && { undo }) });
+  return altered.ok ? ok({ call }) : altered;
+});

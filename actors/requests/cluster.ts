@@ -1,7 +1,9 @@
 /** Handles the requests that describe and change the cluster. Descriptions work without a controller. */
 
+import type { Address, Message } from '../../runtime/actor.ts';
 import { onNode } from '../../runtime/address.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import type { Answer, Unnumbered } from '../../runtime/ask.ts';
+import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { NodeId, PartitionId, TopicId } from '../../src/model/ids.ts';
 import {
   type ClusterNode,
@@ -23,7 +25,6 @@ import {
 import type {
   ActorStatus,
   ClusterChange,
-  ClusterRequest,
   ClusterStatus,
   MoveStatus,
   NodeRoute,
@@ -32,20 +33,22 @@ import type {
   PartitionGroupStatus,
   ShardTree,
 } from '../../src/requests/calls/cluster.ts';
-import type { ReplyOf } from '../../src/requests/request.ts';
+import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { type DescribeStaleness, membershipAddress, type Staleness } from '../cluster/contract.ts';
-import { askCatalog } from '../messaging/ask-catalog.ts';
-import { gather } from '../messaging/gather.ts';
-import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { ask, type Task } from '../messaging/task.ts';
+import type { PartitionResponse } from '../partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../plugins/contract.ts';
 import { type ShardStatusRequest, type ShardTreeReport, shardStatusAddress } from '../shard-status.ts';
 import {
-  askCatalogOrRefuse,
-  type Done,
-  NO_HOLDS,
-  RESPONSE_MS_MAX,
+  allTopics,
+  askPartition,
+  catalogStep,
+  handlerOf,
+  pause,
   type RequestContext,
-  refuse,
+  type Serving,
+  together,
+  topicWithId,
 } from './request-context.ts';
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
@@ -61,38 +64,24 @@ const STATUS_WAIT_MS = 2_000;
 const RETRY_MS = 200;
 const ATTEMPTS_MAX = 5;
 
-export function clusterCall(context: RequestContext, request: ClusterRequest, done: Done): void {
-  if (request.call === 'describeCluster') describeCluster(context, done);
-  else if (request.call === 'clusterTree') clusterTree(context, done);
-  else if (request.call === 'routes') routes(context, request.topics, done);
-  else if (request.change.kind !== 'throttle') changeCluster(context, request.change, request.validateOnly, done);
-  else if (request.validateOnly) refuse(done, fault('INVALID_REQUEST', 'validateOnly cannot be used with a throttle'));
-  else throttleMoves(context, request.change, done);
+const askStatus = <To extends Message, Reply extends Answer>(
+  { actor, monotonic }: RequestContext,
+  to: Address<To>,
+  message: Unnumbered<To>,
+) => ask<To, Reply>(actor, to, message, monotonic() + STATUS_WAIT_MS);
+
+/** The controller's view of its quorum, or else what this node knows about the outage. */
+function* controlOf(context: RequestContext): Task<Pick<ClusterStatus, 'quorum' | 'staleMs' | 'emptyNodes'>> {
+  const reply = yield* catalogStep<'quorum'>(context, { type: 'describeQuorum' }, context.monotonic() + STATUS_WAIT_MS);
+  if (reply.ok) return { quorum: { ...reply.value.quorum, at: context.now() } };
+  if (!context.metadata.clustered) return {};
+  const membership = membershipAddress(context.node);
+  const own = yield* askStatus<DescribeStaleness, Staleness>(context, membership, { type: 'describeStaleness' });
+  return own.type === 'refused' ? {} : { staleMs: own.staleMs, emptyNodes: own.emptyNodes };
 }
 
-function describeCluster(context: RequestContext, done: Done): void {
-  askCatalog<'quorum'>(context.actor, { type: 'describeQuorum' }, context.monotonic() + STATUS_WAIT_MS, (reply) => {
-    if (reply.ok) describe(context, { quorum: { ...reply.value.quorum, at: context.now() } }, done);
-    else if (context.metadata.clustered) describeWithoutController(context, done);
-    else describe(context, {}, done);
-  });
-}
-
-function describeWithoutController(context: RequestContext, done: Done): void {
-  context.actor.ask<DescribeStaleness, Staleness>(
-    membershipAddress(context.node),
-    { type: 'describeStaleness' },
-    (own) =>
-      describe(context, own.type === 'refused' ? {} : { staleMs: own.staleMs, emptyNodes: own.emptyNodes }, done),
-    context.monotonic() + STATUS_WAIT_MS,
-  );
-}
-
-function describe(
-  context: RequestContext,
-  control: Pick<ClusterStatus, 'quorum' | 'staleMs' | 'emptyNodes'>,
-  done: Done,
-): void {
+export const describeCluster = handlerOf(function* (context) {
+  const control = yield* controlOf(context);
   const { cluster, documents, outage } = context.metadata;
   const throttles = listThrottles(documents);
   // A node may never learn of its own removal, but the controller knows.
@@ -110,8 +99,9 @@ function describe(
     const move = cluster.assignments.get(partition)?.move;
     return move ? [{ partition, to: cluster.groups.get(move.group)?.replicas ?? [], phase: move.phase }] : [];
   });
-  describeMoves(context, running, done, (moves) => done({ call: 'describeCluster', ...status, moves }, NO_HOLDS));
-}
+  const moves = yield* describeMoves(context, running);
+  return moves.ok ? ok({ call: 'describeCluster', ...status, moves: moves.value }) : moves;
+});
 
 const impairmentOf = ({ node: self, cluster, impairment }: ShardMetadata, node: NodeId): Impairment | undefined =>
   (node === self ? impairment : undefined) ?? cluster.nodes.get(node)?.impaired;
@@ -172,37 +162,23 @@ function groupStatus(
 }
 
 /** Adds topic names, and asks the leaders of running moves for their progress. */
-function describeMoves(
-  context: RequestContext,
-  moves: readonly Move[],
-  done: Done,
-  then: (moves: readonly MoveStatus[]) => void,
-): void {
-  const settle = gather<MoveStatus>(moves.length, then);
-  if (moves.length === 0) return;
-  context.topics.list((topics) => {
-    if (!topics.ok) {
-      refuse(done, topics.fault);
-      return;
-    }
-    const names = new Map(
-      topics.value.flatMap(({ name, partitions }) =>
-        partitions.map((id, partition) => [id, { topic: name, partition }] as const),
-      ),
-    );
-    moves.forEach(({ partition, to, phase }, index) => {
-      const from = context.metadata.cluster.groupOf(partition)?.replicas ?? [];
-      const status = { ...(names.get(partition) ?? { topic: '', partition }), from, to, phase, copied: 0 };
-      if (phase === 'planned' || phase === 'queued') settle(index, status);
-      else
-        context.actor.ask<PartitionRequest, Described>(
-          context.topics.addressOf(partition),
-          { type: 'describe' },
-          (log) => settle(index, log.type === 'described' ? { ...status, copied: copiedFraction(log, to) } : status),
-          context.monotonic() + STATUS_WAIT_MS,
-        );
-    });
-  });
+function* describeMoves(context: RequestContext, moves: readonly Move[]): Task<Result<MoveStatus[]>> {
+  if (moves.length === 0) return ok([]);
+  const topics = yield* allTopics(context);
+  if (!topics.ok) return topics;
+  const names = new Map(
+    topics.value.flatMap(({ name, partitions }) =>
+      partitions.map((id, partition) => [id, { topic: name, partition }] as const),
+    ),
+  );
+  function* describe({ partition, to, phase }: Move): Task<MoveStatus> {
+    const from = context.metadata.cluster.groupOf(partition)?.replicas ?? [];
+    const status = { ...(names.get(partition) ?? { topic: '', partition }), from, to, phase, copied: 0 };
+    if (phase === 'planned' || phase === 'queued') return status;
+    const log = yield* askPartition<'described'>(context, partition, { type: 'describe' }, STATUS_WAIT_MS);
+    return log.ok ? { ...status, copied: copiedFraction(log.value, to) } : status;
+  }
+  return ok(yield* together(moves.map(describe)));
 }
 
 function copiedFraction({ begin, appended, replicas = [] }: Described, to: readonly NodeId[]): number {
@@ -222,39 +198,32 @@ function commandOf(change: ControllerChange): OperatorCommand {
  * Repeats a command whose controller was lost. That is harmless except for `recover`, and it is common: a controller
  * that is drained or removed steps down as soon as it has committed the command.
  */
-function changeCluster(
-  context: RequestContext,
-  change: ControllerChange,
-  validateOnly: boolean | undefined,
-  done: Done,
-  attempt = 1,
-): void {
-  const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  const message = { type: 'cluster', command: commandOf(change), ...(validateOnly && { validateOnly }) } as const;
-  askCatalog<'clusterChanged'>(context.actor, message, deadline, (response) => {
+export const changeCluster = handlerOf(function* (context, { call, change, validateOnly }: RequestOf<'changeCluster'>) {
+  if (change.kind === 'throttle') return yield* throttleMoves(context, change, validateOnly);
+  const command = { type: 'cluster', command: commandOf(change), ...(validateOnly && { validateOnly }) } as const;
+  for (let attempt = 1; ; attempt++) {
+    const response = yield* catalogStep<'clusterChanged'>(context, { ...command });
     if (response.ok) {
       const plan = response.value.moves.map(
         ({ partition, replicas }): Move => ({ partition, to: replicas ?? [], phase: 'planned' }),
       );
-      describeMoves(context, plan, done, (moves) => done({ call: 'changeCluster', moves }, NO_HOLDS));
-    } else if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
-      done({ call: 'changeCluster', moves: [] }, NO_HOLDS);
-    else if (response.fault.code === 'UNAVAILABLE' && change.kind !== 'recover' && attempt < ATTEMPTS_MAX)
-      context.actor.alarm(context.monotonic() + RETRY_MS, () =>
-        changeCluster(context, change, validateOnly, done, attempt + 1),
-      );
-    else refuse(done, response.fault);
-  });
-}
+      const moves = yield* describeMoves(context, plan);
+      return moves.ok ? ok({ call, moves: moves.value }) : moves;
+    }
+    if (attempt > 1 && change.kind === 'removeNode' && hasLeft(context.metadata.cluster, change.node))
+      return ok({ call, moves: [] });
+    if (response.fault.code !== 'UNAVAILABLE' || change.kind === 'recover' || attempt === ATTEMPTS_MAX) return response;
+    yield* pause(context, RETRY_MS);
+  }
+});
 
-function throttleMoves(context: RequestContext, change: MoveThrottle, done: Done): void {
+function* throttleMoves(context: RequestContext, change: MoveThrottle, validateOnly = false): Serving {
+  if (validateOnly) return failed('INVALID_REQUEST', 'validateOnly cannot be used with a throttle');
   const writes = throttleWrites(change);
   const invalid = writes.some(({ json }) => json !== null) ? checkThrottle(context, change) : null;
-  if (invalid !== null) refuse(done, invalid);
-  else
-    askCatalogOrRefuse(context, { type: 'writeDocuments', namespace: THROTTLES_NAMESPACE, writes }, done, () =>
-      done({ call: 'changeCluster', moves: [] }, NO_HOLDS),
-    );
+  if (invalid !== null) return { ok: false, fault: invalid };
+  const written = yield* catalogStep(context, { type: 'writeDocuments', namespace: THROTTLES_NAMESPACE, writes });
+  return written.ok ? ok({ call: 'changeCluster', moves: [] }) : written;
 }
 
 function checkThrottle({ node: self, metadata: { cluster } }: RequestContext, { node }: MoveThrottle): Fault | null {
@@ -264,52 +233,30 @@ function checkThrottle({ node: self, metadata: { cluster } }: RequestContext, { 
   return null;
 }
 
-function clusterTree(context: RequestContext, done: Done): void {
-  const members = context.metadata.cluster.members.map(({ id, name, shardTokens }) => ({
-    node: id,
-    name,
-    count: shardTokens.length,
-  }));
-  if (members.length === 0) members.push({ node: context.node, name: '', count: context.shards });
-  const settleNode = gather<NodeTree>(members.length, (nodes) => done({ call: 'clusterTree', nodes }, NO_HOLDS));
-  members.forEach(({ node, name, count }, index) => {
-    const settle = gather<ShardTree>(count, (shards) =>
-      addPlugins(context, node, shards, (all) => settleNode(index, { node, name, shards: all })),
-    );
-    for (let shard = 0; shard < count; shard++)
-      context.actor.ask<ShardStatusRequest, ShardTreeReport>(
-        onNode(context.node, shardStatusAddress(node, shard)),
-        { type: 'describeTree' },
-        (response) =>
-          settle(
-            shard,
-            response.type === 'tree' ? response.tree : { shard, actors: [], kinds: [], fault: response.fault },
-          ),
-        context.monotonic() + STATUS_WAIT_MS,
-      );
-  });
+export const clusterTree = handlerOf(function* (context) {
+  const { members } = context.metadata.cluster;
+  const trees = members.map(({ id, name, shardTokens }) => nodeTree(context, id, name, shardTokens.length));
+  const nodes = yield* together(trees.length > 0 ? trees : [nodeTree(context, context.node, '', context.shards)]);
+  return ok({ call: 'clusterTree', nodes });
+});
+
+function* nodeTree(context: RequestContext, node: NodeId, name: string, length: number): Task<NodeTree> {
+  const shards = yield* together(Array.from({ length }, (_, shard) => shardTree(context, node, shard)));
+  const [first, ...rest] = shards;
+  if (context.plugins === undefined || first === undefined || first.fault !== undefined) return { node, name, shards };
+  // Plugins are processes of the node. They appear below the gateway, which is on shard 0.
+  const gateway = onNode(context.node, pluginGatewayAddress(node));
+  const request = { type: 'describePlugins' } as const;
+  const response = yield* askStatus<PluginGatewayRequest, PluginResult<ActorStatus[]>>(context, gateway, request);
+  const plugins = response.type === 'pluginResult' && response.result.ok ? response.result.value : [];
+  const kinds = plugins.length > 0 ? [...first.kinds, { kind: 'plugin', count: plugins.length }] : first.kinds;
+  return { node, name, shards: [{ ...first, actors: [...first.actors, ...plugins], kinds }, ...rest] };
 }
 
-/** Plugins are processes of the node. They appear below the gateway, which is on shard 0. */
-function addPlugins(
-  context: RequestContext,
-  node: NodeId,
-  shards: readonly ShardTree[],
-  then: (shards: readonly ShardTree[]) => void,
-): void {
-  const [first, ...rest] = shards;
-  if (context.plugins === undefined || first === undefined || first.fault !== undefined) then(shards);
-  else
-    context.actor.ask<PluginGatewayRequest, PluginResult<ActorStatus[]>>(
-      onNode(context.node, pluginGatewayAddress(node)),
-      { type: 'describePlugins' },
-      (response) => {
-        const plugins = response.type === 'pluginResult' && response.result.ok ? response.result.value : [];
-        const kinds = plugins.length > 0 ? [...first.kinds, { kind: 'plugin', count: plugins.length }] : first.kinds;
-        then([{ ...first, actors: [...first.actors, ...plugins], kinds }, ...rest]);
-      },
-      context.monotonic() + STATUS_WAIT_MS,
-    );
+function* shardTree(context: RequestContext, node: NodeId, shard: number): Task<ShardTree> {
+  const status = onNode(context.node, shardStatusAddress(node, shard));
+  const response = yield* askStatus<ShardStatusRequest, ShardTreeReport>(context, status, { type: 'describeTree' });
+  return response.type === 'tree' ? response.tree : { shard, actors: [], kinds: [], fault: response.fault };
 }
 
 export const nodeRoutesOf = ({ members }: ClusterState): NodeRoute[] =>
@@ -317,7 +264,7 @@ export const nodeRoutesOf = ({ members }: ClusterState): NodeRoute[] =>
     native ? [{ node: id, ...native, alive, ...(stopping && { stopping }), ...(rack !== '' && { rack }) }] : [],
   );
 
-function routes(context: RequestContext, topics: readonly TopicId[], done: Done): void {
+export const routes = handlerOf(function* (context, { call, topics }: RequestOf<'routes'>) {
   const { metadata } = context;
   const { version, controller } = metadata.cluster.info;
   const nodes = nodeRoutesOf(metadata.cluster);
@@ -330,36 +277,22 @@ function routes(context: RequestContext, topics: readonly TopicId[], done: Done)
       hasLeft(metadata.cluster, context.node) ||
       !context.isReachable(controller) ||
       2 * reached < nodes.filter(({ alive }) => alive).length);
-  const distinct = [...new Set(topics)];
   const inSyncOf = new Map<number, readonly number[]>();
-  const settle = gather<ReplyOf<'routes'>['topics']>(distinct.length, (found) =>
-    done(
-      {
-        call: 'routes',
-        cluster: context.facts.cluster,
-        version,
-        nodes,
-        isolated,
-        topics: found.flat(),
-        ...(inSyncOf.size > 0 && { groups: [...inSyncOf].map(([group, inSync]) => ({ group, inSync })) }),
-        ...(context.facts.admin && { admin: context.facts.admin }),
-      },
-      NO_HOLDS,
-    ),
-  );
   const leaderOf = (partition: PartitionId): number => metadata.leaderOf(partition) ?? -1;
   const groupOf = (partition: PartitionId): number => {
     const group = metadata.cluster.groupOf(partition);
     if (group !== undefined) inSyncOf.set(group.id, group.inSync);
     return group?.id ?? 0;
   };
-  const routesOf = (partitions: readonly PartitionId[]) => ({
-    leaders: partitions.map(leaderOf),
-    ...(metadata.clustered && { groups: partitions.map(groupOf) }),
-  });
-  distinct.forEach((topic, index) => {
-    context.topics.lookUp(topic, (found) =>
-      settle(index, found.ok ? [{ topic, ...routesOf(found.value.partitions) }] : []),
-    );
-  });
-}
+  function* routeOf(topic: TopicId): Task<ReplyOf<'routes'>['topics']> {
+    const found = yield* topicWithId(context, topic);
+    if (!found.ok) return [];
+    const { partitions } = found.value;
+    const leaders = partitions.map(leaderOf);
+    return [{ topic, leaders, ...(metadata.clustered && { groups: partitions.map(groupOf) }) }];
+  }
+  const found = yield* together([...new Set(topics)].map(routeOf));
+  const { cluster, admin } = context.facts;
+  const groups = inSyncOf.size > 0 && { groups: [...inSyncOf].map(([group, inSync]) => ({ group, inSync })) };
+  return ok({ call, cluster, version, nodes, isolated, topics: found.flat(), ...groups, ...(admin && { admin }) });
+});

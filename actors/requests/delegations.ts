@@ -5,7 +5,7 @@ import { Review } from '../../src/core/access/review.ts';
 import { isUserName, USER_NAME_RULE } from '../../src/core/access/rules.ts';
 import type { Principal } from '../../src/model/access/access.ts';
 import type { Findings, ReviewQuery } from '../../src/model/access/delegations.ts';
-import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { mirrorKeys, mirrorNamed, mirrorsOf } from '../../src/model/mirror/documents.ts';
 import { MIRROR_DOCUMENTS } from '../../src/model/mirror/link.ts';
 import { definitionOf, QUEUE_DOCUMENTS } from '../../src/model/queues/named-queue.ts';
@@ -13,42 +13,32 @@ import type { QueueReport } from '../../src/model/queues/queue.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
-import { runTask, type Task, wait } from '../messaging/task.ts';
+import { type Task, wait } from '../messaging/task.ts';
 import { REVIEW_COMMAND } from '../queue-coordinator/contract.ts';
 import { SCHEDULERS } from '../scheduler/contract.ts';
-import { askCoordinator, commandResult } from './ask-queue-coordinator.ts';
-import { allTopics } from './dependents/dependents.ts';
-import { askQueue, documentStep, sourcesOf } from './named-queues/parts.ts';
-import { catalogStep, type Done, NO_HOLDS, orRefuse, type RequestContext, refuse } from './request-context.ts';
+import { askCommand } from './ask-queue-coordinator.ts';
+import { sourcesOf, updateDocument } from './named-queues/parts.ts';
+import { queueCall } from './queues.ts';
+import { allTopics, catalogStep, handle, handlerOf, type RequestContext } from './request-context.ts';
 import { askScheduler } from './scheduling.ts';
 
 /** Returns what it has found elsewhere. */
 type Step = Task<Result<Findings | null>>;
 
-export function delegations(
-  context: RequestContext,
-  { call, assign: user, ...selection }: RequestOf<'delegations'>,
-  done: Done,
-): void {
+export const delegations = handlerOf(function* (context, request: RequestOf<'delegations'>) {
   const { security } = context;
-  if (!security.enabled) refuse(done, fault('INVALID_REQUEST', 'users are recorded only while auth.enabled is on'));
-  else if (user !== undefined && selection.ofUser !== undefined)
-    refuse(done, fault('INVALID_REQUEST', 'ofUser cannot be used with assign'));
-  else if (user !== undefined && !isUserName(user)) refuse(done, fault('INVALID_REQUEST', USER_NAME_RULE));
-  else {
-    const account = user !== undefined && security.policy?.accounts.has(user);
-    const assign: Principal | undefined =
-      user === undefined ? undefined : { user, address: '', ...(account && { account }) };
-    const review = new Review(security, { ...selection, assign });
-    const respond = (): void => done({ call, ...review.findings }, NO_HOLDS);
-    runTask(reviewAll(context, review), orRefuse(done, respond));
-  }
-}
-
-function* reviewAll(context: RequestContext, review: Review): Task<Result<unknown>> {
+  const { call, assign: user, ...selection } = request;
+  if (!security.enabled) return failed('INVALID_REQUEST', 'users are recorded only while auth.enabled is on');
+  if (user !== undefined && selection.ofUser !== undefined)
+    return failed('INVALID_REQUEST', 'ofUser cannot be used with assign');
+  if (user !== undefined && !isUserName(user)) return failed('INVALID_REQUEST', USER_NAME_RULE);
+  const account = user !== undefined && security.policy?.accounts.has(user);
+  const assign: Principal | undefined =
+    user === undefined ? undefined : { user, address: '', ...(account && { account }) };
+  const review = new Review(security, { ...selection, assign });
   const topics = yield* allTopics(context);
   if (!topics.ok) return topics;
-  const listed = yield* wait<Result<ReplyOf<'listQueues'>>>((then) => askQueue(context, { call: 'listQueues' }, then));
+  const listed = yield* handle(context, queueCall, { call: 'listQueues' });
   if (!listed.ok) return listed;
   const steps = [
     ...actorSteps(context, review.query),
@@ -61,8 +51,8 @@ function* reviewAll(context: RequestContext, review: Review): Task<Result<unknow
     if (!result.ok) return result;
     if (result.value !== null) review.add(result.value);
   }
-  return ok(null);
-}
+  return ok({ call, ...review.findings });
+});
 
 /** A change, which has no findings of its own. It starts with its step, so that its timeout counts from then. */
 function* changeStep(change: () => Task<Result<unknown>>): Step {
@@ -71,9 +61,8 @@ function* changeStep(change: () => Task<Result<unknown>>): Step {
 }
 
 function* actorSteps(context: RequestContext, review: ReviewQuery): Generator<Step> {
-  const request = { call: 'queueCommand', extension: REVIEW_COMMAND, scope: '', command: review } as const;
   for (const log of queueLogsInUse(context.metadata))
-    yield wait((next) => askCoordinator(context, log, request, (reply) => next(commandResult(reply))));
+    yield askCommand(context, log, { extension: REVIEW_COMMAND, scope: '', command: review });
   for (const log of SCHEDULERS)
     yield wait((next) =>
       askScheduler(context, log, { call: 'countScheduled', review }, (reply) =>
@@ -106,7 +95,7 @@ function* definitionSteps(context: RequestContext, review: Review, parts: readon
         ? ok({ ...current, runAs })
         : failed('VERSION_CONFLICT', `queue ${key} has changed meanwhile; repeat the assignment`);
     };
-    yield changeStep(() => documentStep(context, { namespace: QUEUE_DOCUMENTS, key }, decide));
+    yield changeStep(() => updateDocument(context, { namespace: QUEUE_DOCUMENTS, key }, decide));
   }
 }
 
@@ -123,6 +112,6 @@ function* mirrorSteps(context: RequestContext, review: Review): Generator<Step> 
         : failed('VERSION_CONFLICT', `mirror ${name} has changed meanwhile; repeat the assignment`);
     };
     const place = { namespace: MIRROR_DOCUMENTS, key: mirrorKeys.mirror(name) } as const;
-    yield changeStep(() => documentStep(context, place, decide));
+    yield changeStep(() => updateDocument(context, place, decide));
   }
 }

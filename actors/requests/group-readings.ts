@@ -1,26 +1,24 @@
 /** Measures the lag of many groups for monitoring. Unlike `describeGroup`, it asks the queue coordinators only once. */
 
-import { appendTo } from '../../src/base/collections.ts';
+import { groupBy } from '../../src/base/collections.ts';
 import { componentsOf } from '../../src/model/components/components.ts';
+import type { Result } from '../../src/model/faults.ts';
 import type { GroupSummary } from '../../src/model/groups/group.ts';
 import { lagByTopic } from '../../src/requests/group-lag.ts';
 import type { GroupReading } from '../../src/requests/monitoring.ts';
-import type { RequestOf } from '../../src/requests/request.ts';
+import { runTask, type Task, wait } from '../messaging/task.ts';
 import { groupCall } from './groups.ts';
-import type { RequestContext } from './request-context.ts';
-import { listPopQueues } from './rocketmq-members.ts';
+import { handle, type RequestContext } from './request-context.ts';
+import { listPopQueues, type PopQueue } from './rocketmq-members.ts';
 
 /** Measuring a group costs a request per partition. Groups with members come first. */
 const GROUPS_MAX = 2_000;
-
-type Popped = NonNullable<RequestOf<'describeGroup'>['popped']>[number];
 
 /** Measures one group at a time, because each may have very many partitions. */
 export class GroupReadings {
   /** Those that have not been measured yet have no `topics`. */
   readonly all: GroupReading[];
   readonly #context: RequestContext;
-  readonly #popped = new Map<string, Popped[]>();
   #end: number;
 
   constructor(context: RequestContext, groups: readonly GroupSummary[]) {
@@ -32,13 +30,7 @@ export class GroupReadings {
 
   measure(done: () => void): void {
     if (this.#end === 0) done();
-    else
-      listPopQueues(this.#context, undefined, (queues) => {
-        for (const { queue, start } of queues.ok ? queues.value : []) {
-          appendTo(this.#popped, queue.name, { topic: queue.topic, partition: queue.partition, start });
-        }
-        this.#measureFrom(0, done);
-      });
+    else runTask(this.#measureAll(), done);
   }
 
   /** The measurement ends with the group that is in progress. */
@@ -46,26 +38,25 @@ export class GroupReadings {
     this.#end = 0;
   }
 
-  #measureFrom(index: number, done: () => void): void {
-    if (index >= this.#end) {
-      done();
-      return;
-    }
-    const reading = this.all[index] as GroupReading;
-    const { group, members } = reading;
-    const popped = this.#popped.get(group);
-    groupCall(this.#context, { call: 'describeGroup', group, ...(popped && { popped }) }, (reply) => {
-      if (reply?.call === 'describeGroup')
-        this.all[index] = {
-          ...reading,
-          topics: lagByTopic(reply),
-          isAbandoned: members === 0 && this.#hasLostOwner(group),
-        };
+  *#measureAll(): Task {
+    const queues = yield* wait<Result<PopQueue[]>>((resume) => listPopQueues(this.#context, undefined, resume));
+    const popQueues = groupBy(queues.ok ? queues.value : [], ({ queue }) => queue.name);
+    for (let index = 0; index < this.#end; index++) {
+      const reading = this.all[index] as GroupReading;
+      const { group, members } = reading;
+      const popped = popQueues
+        .get(group)
+        ?.map(({ queue: { topic, partition }, start }) => ({ topic, partition, start }));
+      const reply = yield* handle(this.#context, groupCall, {
+        call: 'describeGroup',
+        group,
+        ...(popped && { popped }),
+      });
+      const isAbandoned = members === 0 && this.#hasLostOwner(group);
+      if (reply.ok) this.all[index] = { ...reading, topics: lagByTopic(reply.value), isAbandoned };
       // The group coordinator does not know a RocketMQ group until it has offsets.
-      else if (reply?.call === 'refused' && reply.fault.code === 'UNKNOWN_GROUP' && members > 0)
-        this.all[index] = { ...reading, topics: [] };
-      this.#measureFrom(index + 1, done);
-    });
+      else if (reply.fault.code === 'UNKNOWN_GROUP' && members > 0) this.all[index] = { ...reading, topics: [] };
+    }
   }
 
   #hasLostOwner(group: string): boolean {

@@ -4,7 +4,7 @@
  * refuses such changes. Keyed actors and mirrors add their own partitions in the catalog, and do not pass here.
  */
 
-import type { Refused } from '../../runtime/ask.ts';
+import type { Unnumbered } from '../../runtime/ask.ts';
 import { componentsOf } from '../../src/model/components/components.ts';
 import { STORE_SOURCE } from '../../src/model/components/plugins.ts';
 import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
@@ -19,35 +19,32 @@ import type { PartitionRequest, PartitionResponse } from '../partition/contract.
 import type { TopicChange } from './dependents/retention-impact.ts';
 import { Survey } from './dependents/survey.ts';
 import { consumes, listParts } from './named-queues/parts.ts';
-import { RESPONSE_MS_MAX, type RequestContext } from './request-context.ts';
+import { allOk, RESPONSE_MS_MAX, type RequestContext } from './request-context.ts';
 
 export type MeasuredLog = Extract<PartitionResponse, { readonly type: 'measured' }>;
 
 const RETRY_MS = 100;
 
+/** Asks each partition, and waits for those that have no leader. */
+export function askLeaders<Type extends PartitionResponse['type']>(
+  { actor, topics, monotonic }: RequestContext,
+  logs: readonly PartitionId[],
+  request: Unnumbered<PartitionRequest>,
+  timeoutMs: number,
+): Task<Result<Extract<PartitionResponse, { readonly type: Type }>>[]> {
+  const deadline = monotonic() + timeoutMs;
+  const ask = (log: PartitionId, then: (response: Result<never>) => void): void => {
+    const settle = (response: PartitionResponse): void =>
+      then(response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as never));
+    const leader = () => topics.addressOf(log);
+    actor.ask<PartitionRequest, PartitionResponse>(leader, { ...request }, settle, deadline, RETRY_MS);
+  };
+  return wait((resume) => gatherEach(logs, ask, resume));
+}
+
 /** Measures each log from its first record. Fails unless all of them answer. */
 export function* measureLogs(context: RequestContext, logs: readonly PartitionId[]): Task<Result<MeasuredLog[]>> {
-  const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  const measured: MeasuredLog[] = [];
-  const responses = yield* wait<(MeasuredLog | Refused)[]>((resume) =>
-    gatherEach(
-      logs,
-      (log, then) =>
-        void context.actor.ask<PartitionRequest, MeasuredLog>(
-          () => context.topics.addressOf(log),
-          { type: 'measure', offset: id(0) },
-          then,
-          deadline,
-          RETRY_MS,
-        ),
-      resume,
-    ),
-  );
-  for (const response of responses) {
-    if (response.type === 'refused') return { ok: false, fault: response.fault };
-    measured.push(response);
-  }
-  return ok(measured);
+  return allOk(yield* askLeaders<'measured'>(context, logs, { type: 'measure', offset: id(0) }, RESPONSE_MS_MAX));
 }
 
 /** @param before counts a partition only if its first record is older than this, in Unix ms. */

@@ -36,11 +36,11 @@ import { RELOCATION_LOG } from '../../src/model/queues/queue.ts';
 import type { LogId } from '../../src/requests/calls/backups.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import { actorsInUse } from '../delivery/in-use.ts';
-import { runTask, type Task } from '../messaging/task.ts';
+import type { Task } from '../messaging/task.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
 import { askAll } from './backup-cut.ts';
 import { askLog, writePins } from './backups.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { handlerOf, type RequestContext } from './request-context.ts';
 
 const UNDOABLE_MAX = 20;
 const NAMES_MAX = 200;
@@ -50,13 +50,12 @@ const HOLD_MS = 1_000;
 
 type Handler = Task<Result<Partial<ReplyOf<'mirrorSource'>>>>;
 
-export function mirrorSourceCall(context: RequestContext, request: RequestOf<'mirrorSource'>, done: Done): void {
-  runTask(handle(context, request), (reply) =>
-    reply.ok ? done({ call: 'mirrorSource', topics: [], ...reply.value }, NO_HOLDS) : refuse(done, reply.fault),
-  );
-}
+export const mirrorSourceCall = handlerOf(function* (context, request: RequestOf<'mirrorSource'>) {
+  const reply = yield* serve(context, request);
+  return reply.ok ? ok({ call: 'mirrorSource', topics: [], ...reply.value }) : reply;
+});
 
-function* handle(context: RequestContext, request: RequestOf<'mirrorSource'>): Handler {
+function* serve(context: RequestContext, request: RequestOf<'mirrorSource'>): Handler {
   const { loaded, registered, documents } = context.metadata;
   if (!loaded || !registered) return failed('UNAVAILABLE', 'the node is starting');
   const refusal = restoreRefusal(documents);

@@ -9,9 +9,10 @@ import { isFilter } from '../../src/model/mqtt/topics.ts';
 import { coordinatorOfScope } from '../../src/model/queues/queue.ts';
 import type { MqttReply, MqttRequest } from '../../src/requests/calls/mqtt.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
+import { runTask } from '../messaging/task.ts';
 import { MQTT_EXTENSION, RETAINED_SCOPE } from '../mqtt/contract.ts';
-import { askCoordinator } from './ask-queue-coordinator.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { askCommand } from './ask-queue-coordinator.ts';
+import { type Done, NO_HOLDS, orRefuse, type RequestContext, refuse, untilFault } from './request-context.ts';
 
 /**
  * The right on the cluster with which a call covers everything. Without it, a call covers the sessions of the caller
@@ -34,18 +35,9 @@ function askAll(
   then: (results: unknown[]) => void,
 ): void {
   const used = queueLogsInUse(context.metadata);
-  const results: unknown[] = [];
-  const waiting = logs.filter((log) => used.includes(log));
-  let left = waiting.length;
-  if (left === 0) then(results);
-  for (const log of waiting)
-    askCoordinator(context, log, { call: 'queueCommand', extension: MQTT_EXTENSION, scope: '', command }, (reply) => {
-      if (left === 0) return;
-      left = reply.ok ? left - 1 : 0;
-      if (!reply.ok) return refuse(done, reply.fault);
-      results.push((reply.value as { result: unknown }).result);
-      if (left === 0) then(results);
-    });
+  const request = { extension: MQTT_EXTENSION, scope: '', command };
+  const tasks = logs.filter((log) => used.includes(log)).map((log) => askCommand(context, log, request));
+  runTask(untilFault(tasks), orRefuse(done, then));
 }
 
 /** The reason why the request cannot be served, if there is one. */

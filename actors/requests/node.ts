@@ -9,37 +9,26 @@ import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { id } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
-import { gather } from '../messaging/gather.ts';
+import { ask } from '../messaging/task.ts';
 import { type ShardStatusReport, type ShardStatusRequest, shardStatusAddress } from '../shard-status.ts';
-import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
+import { allTopics, handlerOf, RESPONSE_MS_MAX, type RequestContext, together } from './request-context.ts';
 
 /** A smaller difference is the time that the start itself took. */
 const START_ERROR_MS_MIN = 60_000;
 
-export function node(context: RequestContext, done: Done): void {
+export const node = handlerOf(function* (context) {
+  const { actor, metadata } = context;
   // A node that cannot join its cluster would wait for the list forever.
-  if (context.metadata.clustered && !context.metadata.loaded) countShards(context, [], done);
-  else
-    context.topics.list((topics) => {
-      if (topics.ok) countShards(context, topics.value, done);
-      else refuse(done, topics.fault);
-    });
-}
-
-function countShards(context: RequestContext, topics: readonly Topic[], done: Done): void {
-  const settle = gather<ShardStatusReport | Refused>(context.shards, (responses) => {
-    const storage = storageOf(context, responses);
-    if (storage.ok) done(replyOf(context, topics, responses, storage.value), NO_HOLDS);
-    else refuse(done, storage.fault);
-  });
-  for (let shard = 0; shard < context.shards; shard++)
-    context.actor.ask<ShardStatusRequest, ShardStatusReport>(
-      shardStatusAddress(context.node, shard),
-      { type: 'count' },
-      (response) => settle(shard, response),
-      context.monotonic() + RESPONSE_MS_MAX,
-    );
-}
+  const topics = metadata.clustered && !metadata.loaded ? ok([]) : yield* allTopics(context);
+  if (!topics.ok) return topics;
+  const deadline = context.monotonic() + RESPONSE_MS_MAX;
+  const shards = Array.from({ length: context.shards }, (_, shard) => shardStatusAddress(context.node, shard));
+  const responses = yield* together(
+    shards.map((shard) => ask<ShardStatusRequest, ShardStatusReport>(actor, shard, { type: 'count' }, deadline)),
+  );
+  const storage = storageOf(context, responses);
+  return storage.ok ? ok(replyOf(context, topics.value, responses, storage.value)) : storage;
+});
 
 /**
  * Shards share one disk, so any shard's space measurement will do. Writes count as refused if any shard refuses them.

@@ -4,7 +4,7 @@
  */
 
 import type { Refused, Unnumbered } from '../../runtime/ask.ts';
-import type { Fault, Result } from '../../src/model/faults.ts';
+import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
@@ -14,17 +14,21 @@ import type { PartitionReport } from '../../src/requests/calls/topics.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import { gather } from '../messaging/gather.ts';
+import { runTask } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import { leaderOfReadable, locateReadable } from './readable.ts';
 import {
+  askPartition,
   chargeInFlight,
   type Done,
+  handlerOf,
   NO_HOLDS,
   RESPONSE_MS_MAX,
   type RequestContext,
   redirection,
   refuse,
+  respondTo,
 } from './request-context.ts';
 import { addUnconsumed } from './unconsumed.ts';
 
@@ -140,18 +144,11 @@ export function describeProducers(
 }
 
 /** Queries the catalog's partition directly, which works even while the catalog is replaying it. */
-export function catalogLog(context: RequestContext, _request: RequestOf<'catalogLog'>, done: Done): void {
-  context.actor.ask<PartitionRequest, Described>(
-    context.topics.addressOf(CATALOG_PARTITION),
-    { type: 'describe' },
-    (response) => {
-      if (response.type === 'refused') refuse(done, response.fault);
-      else
-        done({ call: 'catalogLog', end: response.end, appended: response.appended, at: id(context.now()) }, NO_HOLDS);
-    },
-    context.monotonic() + RESPONSE_MS_MAX,
-  );
-}
+export const catalogLog = handlerOf(function* (context) {
+  const log = yield* askPartition<'described'>(context, CATALOG_PARTITION, { type: 'describe' });
+  if (!log.ok) return log;
+  return ok({ call: 'catalogLog', end: log.value.end, appended: log.value.appended, at: id(context.now()) });
+});
 
 export function describeTopic(
   context: RequestContext,
@@ -159,11 +156,12 @@ export function describeTopic(
   then: Done,
 ): void {
   const done: Done = (reply, holds) =>
-    unconsumed && reply?.call === 'describeTopic' ? addUnconsumed(context, reply, then) : then(reply, holds);
-  context.topics.byName(name, false, (topic: Result<Topic>) => {
-    if (topic.ok) describePartitions(context, topic.value, done);
-    else refuse(done, topic.fault);
-  });
+    unconsumed && reply?.call === 'describeTopic'
+      ? runTask(addUnconsumed(context, reply), respondTo(then))
+      : then(reply, holds);
+  context.topics.byName(name, false, (topic) =>
+    topic.ok ? describePartitions(context, topic.value, done) : refuse(done, topic.fault),
+  );
 }
 
 function describePartitions(context: RequestContext, topic: Topic, then: Done): void {

@@ -7,7 +7,7 @@ import { HTTP_CLIENT_ID } from '../../src/model/activity/use.ts';
 import { findApp } from '../../src/model/budgets/app.ts';
 import type { QuotaKind, QuotaLimits } from '../../src/model/budgets/quota.ts';
 import { THROTTLE_MS_MAX, USER_MARK } from '../../src/model/budgets/quota.ts';
-import { fault } from '../../src/model/faults.ts';
+import { fault, ok } from '../../src/model/faults.ts';
 import type { Quotas } from '../../src/model/metadata/quotas.ts';
 import {
   type ControlRequest,
@@ -17,7 +17,7 @@ import {
   writtenBytes,
 } from '../../src/requests/request.ts';
 import { reportUsage } from '../messaging/pacer.ts';
-import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
+import { catalogStep, type Done, handlerOf, type RequestContext, refuse } from './request-context.ts';
 
 const NONE: QuotaLimits = { produce: null, fetch: null, request: null };
 /** A worker over its quota gets an empty response after this time at the latest, so that it can close without delay. */
@@ -254,17 +254,12 @@ export class ClientQuotas {
   }
 }
 
-export function quotaCall(
-  context: RequestContext,
-  request: RequestOf<'quotas'> | RequestOf<'alterQuota'>,
-  done: Done,
-): void {
-  if (request.call === 'quotas')
-    askCatalogOrRefuse<'quotas'>(context, { type: 'quotas' }, done, ({ quotas }) =>
-      done({ call: 'quotas', quotas }, NO_HOLDS),
-    );
-  else {
-    const alter = { type: 'alterQuota', change: request.change, validateOnly: request.validateOnly } as const;
-    askCatalogOrRefuse(context, alter, done, () => done({ call: 'alterQuota' }, NO_HOLDS));
-  }
-}
+export const listQuotas = handlerOf(function* (context) {
+  const reply = yield* catalogStep<'quotas'>(context, { type: 'quotas' });
+  return reply.ok ? ok({ call: 'quotas', quotas: reply.value.quotas }) : reply;
+});
+
+export const alterQuota = handlerOf(function* (context, { call, change, validateOnly }: RequestOf<'alterQuota'>) {
+  const altered = yield* catalogStep(context, { type: call, change, validateOnly });
+  return altered.ok ? ok({ call }) : altered;
+});

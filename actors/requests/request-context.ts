@@ -1,6 +1,7 @@
 /** The per-connection context of request handlers, with helpers for budgeting requests and assembling responses. */
 
 import type { Address, ArenaRef, Context } from '../../runtime/actor.ts';
+import type { Unnumbered } from '../../runtime/ask.ts';
 import type { BrokerTime } from '../../runtime/broker-time.ts';
 import type { Crc32c } from '../../src/base/crc.ts';
 import type { Allowance, Principal } from '../../src/model/access/access.ts';
@@ -21,8 +22,9 @@ import type { CallName, Reply, ReplyOf, Request } from '../../src/requests/reque
 import type { CatalogResponse } from '../catalog/contract.ts';
 import { PARTITION_REQUEST_BYTES } from '../connection-costs.ts';
 import { askCatalog, type CatalogCall, type CatalogReply } from '../messaging/ask-catalog.ts';
-import { gather } from '../messaging/gather.ts';
-import { runTask, type Task, wait } from '../messaging/task.ts';
+import { gather, gatherEach } from '../messaging/gather.ts';
+import { ask, runTask, type Task, wait } from '../messaging/task.ts';
+import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { ShardPlugins } from '../plugins/shard-plugins.ts';
 import type { PoolCalls } from './pool-calls.ts';
 import type { ConnectionSecurity } from './security.ts';
@@ -175,9 +177,12 @@ export function* handle<const R extends Request>(
   return resultOf<R['call']>(yield* wait<Reply | null>((resume) => handler(context, request, resume)));
 }
 
+/** The task that serves a request. */
+export type Serving = Task<Result<Reply>>;
+
 /** The handler that runs a task. */
 export const handlerOf =
-  <R>(task: (context: RequestContext, request: R) => Task<Result<Reply>>): Handler<R> =>
+  <R>(task: (context: RequestContext, request: R) => Serving): Handler<R> =>
   (context, request, done) =>
     runTask(task(context, request), respondTo(done));
 
@@ -189,6 +194,23 @@ export function accessCall({ askSecurity }: RequestContext, request: AccessReque
 export const topicNamed = ({ topics }: RequestContext, name: string): Task<Result<Topic>> =>
   wait((resume) => topics.byName(name, false, resume));
 
+export const topicWithId = ({ topics }: RequestContext, topic: TopicId): Task<Result<Topic>> =>
+  wait((resume) => topics.lookUp(topic, resume));
+
+export const allTopics = ({ topics }: RequestContext): Task<Result<readonly Topic[]>> =>
+  wait((resume) => topics.list(resume));
+
+export function* askPartition<Type extends PartitionResponse['type']>(
+  { actor, topics, monotonic }: RequestContext,
+  log: PartitionId,
+  request: Unnumbered<PartitionRequest>,
+  timeoutMs = RESPONSE_MS_MAX,
+): Task<Result<Extract<PartitionResponse, { readonly type: Type }>>> {
+  const deadline = monotonic() + timeoutMs;
+  const response = yield* ask<PartitionRequest, PartitionResponse>(actor, topics.addressOf(log), request, deadline);
+  return response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as never);
+}
+
 export const pause = ({ actor, monotonic }: RequestContext, ms: number): Task =>
   wait((resume) => void actor.alarm(monotonic() + ms, resume));
 
@@ -196,15 +218,23 @@ export const pause = ({ actor, monotonic }: RequestContext, ms: number): Task =>
 export const allOk = <T>(results: readonly Result<T>[]): Result<T[]> =>
   results.find((result) => !result.ok) ?? ok(results.filter((result) => result.ok).map(({ value }) => value));
 
-/** Calls `then` with the catalog's reply. If the catalog refuses, the client's request is refused too. */
-export function askCatalogOrRefuse<Type extends CatalogResponse['type']>(
-  context: RequestContext,
-  call: CatalogCall,
-  done: Done,
-  then: (reply: CatalogReply<Type>) => void,
-): void {
-  askCatalog<Type>(context.actor, call, context.monotonic() + RESPONSE_MS_MAX, orRefuse(done, then));
-}
+/** Runs the tasks at the same time, and returns their outcomes in the same order. */
+export const together = <T>(tasks: readonly Task<T>[]): Task<T[]> =>
+  wait((resume) => gatherEach<Task<T>, T>(tasks, runTask, resume));
+
+/** Like {@link together}, but it does not wait for the other tasks once one has failed. */
+export const untilFault = <T>(tasks: readonly Task<Result<T>>[]): Task<Result<T[]>> =>
+  wait((resume) => {
+    let hasFailed = false;
+    const start = (task: Task<Result<T>>, then: (value: T) => void): void =>
+      runTask(task, (result) => {
+        if (result.ok) return then(result.value);
+        if (hasFailed) return;
+        hasFailed = true;
+        resume(result);
+      });
+    gatherEach(tasks, start, (values) => resume(ok(values)));
+  });
 
 /** Like {@link gather}, but any failure rejects the whole request, because a partial list would look complete. */
 export function gatherWhole<T>(

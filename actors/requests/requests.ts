@@ -19,8 +19,8 @@ import type { Continuation } from '../messaging/continuation.ts';
 import { type MetadataResponse, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { freshUuid } from '../uuid.ts';
 import { backupCall } from './backups.ts';
-import { changeTopic, defaultsCall, producer, resolve, topics } from './catalog.ts';
-import { clusterCall } from './cluster.ts';
+import { changeTopic, defaults, producer, resolve, topics } from './catalog.ts';
+import { clusterTree, describeCluster, routes } from './cluster.ts';
 import { dependentsCall } from './dependents/dependents.ts';
 import { previewCall } from './dependents/previews.ts';
 import { destructiveCall } from './destruction/index.ts';
@@ -37,7 +37,7 @@ import { catalogLog, describeProducers, describeTopic, markTransaction, offsets 
 import { connectorsCall, scheduleIntercepted } from './plugins.ts';
 import { PoolCalls } from './pool-calls.ts';
 import { queueCall } from './queues.ts';
-import { ClientQuotas, quotaCall } from './quotas.ts';
+import { alterQuota, ClientQuotas, listQuotas } from './quotas.ts';
 import {
   accessCall,
   chargeInFlight,
@@ -52,7 +52,7 @@ import {
 } from './request-context.ts';
 import { groupCallWithRocketmq } from './rocketmq-groups.ts';
 import { schedulingCall } from './scheduling.ts';
-import { settingsCall } from './settings.ts';
+import { settings } from './settings.ts';
 import { Topics } from './topics.ts';
 import { endTransaction, inspectTransaction, joinTransaction, openProducer, transactions } from './transactions.ts';
 import { undoableGroupCall } from './undo/offsets.ts';
@@ -83,9 +83,9 @@ const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   endTransaction,
   inspectTransaction,
   transactions,
-  quotas: quotaCall,
-  alterQuota: quotaCall,
-  defaults: defaultsCall,
+  quotas: listQuotas,
+  alterQuota,
+  defaults,
   schedule: scheduleIntercepted,
   repeat: scheduleIntercepted,
   prepareMessage: scheduleIntercepted,
@@ -94,9 +94,9 @@ const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   receive: namedQueueCall,
   shareSession: namedQueueCall,
   limitGroup: namedQueueCall,
-  describeCluster: clusterCall,
-  clusterTree: clusterCall,
-  routes: clusterCall,
+  describeCluster,
+  clusterTree,
+  routes,
   connectors: connectorsCall,
   mirrorSource: mirrorSourceCall,
   acquire: queueCall,
@@ -118,7 +118,7 @@ const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   enqueue: queueCall,
   listQueues: listQueuesCall,
   queueCommand: queueCall,
-  settings: settingsCall,
+  settings,
   backup: backupCall,
   readLog: backupCall,
   restore: backupCall,
@@ -150,8 +150,8 @@ const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   shareHeartbeat: groupCallWithRocketmq,
   describeShareGroup: groupCallWithRocketmq,
   topics,
-  producer: (context, _request, done) => producer(context, done),
-  node: (context, _request, done) => node(context, done),
+  producer,
+  node,
   freshId: (context, _request, done) => done({ call: 'freshId', id: context.freshId() }, NO_HOLDS),
 };
 

@@ -13,9 +13,9 @@ import {
 } from '../../src/model/operations/restored-topics.ts';
 import { type TopicUndo, undoEntries } from '../../src/model/operations/undo.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
-import type { Reply, ReplyOf } from '../../src/requests/request.ts';
+import type { ReplyOf } from '../../src/requests/request.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
-import { ask, type Task, wait } from '../messaging/task.ts';
+import { ask, type Task } from '../messaging/task.ts';
 import {
   type ConsumersStep,
   MIRRORS_HOME,
@@ -25,7 +25,7 @@ import {
 } from '../mirror/contract.ts';
 import { askAll, nameOf } from './backup-cut.ts';
 import { queueCall } from './queues.ts';
-import { RESPONSE_MS_MAX, type RequestContext, resultOf } from './request-context.ts';
+import { handle, RESPONSE_MS_MAX, type RequestContext } from './request-context.ts';
 import { TOPIC_KIND } from './undo/topics.ts';
 
 export type StepResult = Result<Partial<ReplyOf<'restore'>>>;
@@ -34,8 +34,7 @@ type Handler = Task<StepResult>;
 /** `adopt` applies the same rule while the queues are suspended. */
 export function* checkQueue(context: RequestContext, { name, isIndexed, topics, isOptional }: RestoredQueue): Handler {
   const { metadata } = context;
-  const reply = yield* wait<Reply | null>((resume) => queueCall(context, { call: 'listQueues', name }, resume));
-  const listed = resultOf<'listQueues'>(reply);
+  const listed = yield* handle(context, queueCall, { call: 'listQueues', name });
   if (!listed.ok) return listed;
   const topicName = (topic: TopicId) => metadata.topic(topic)?.name ?? [];
   // A queue without an index has separate parts in each topic, so those in the other topics can stay.

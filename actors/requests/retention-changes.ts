@@ -13,11 +13,11 @@ import { applyDefaults, picked } from '../../src/model/topics/topic-defaults.ts'
 import { topicLosses } from '../../src/model/topics/topic-losses.ts';
 import { waitsNowFor } from '../delivery/work.ts';
 import type { CatalogCall, CatalogReply } from '../messaging/ask-catalog.ts';
-import { runTask, type Task, wait } from '../messaging/task.ts';
+import type { Task } from '../messaging/task.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
 import { checkKeyPlacement, type MeasuredLog, measureLogs } from './key-placement.ts';
-import { catalogStep, type Done, orRefuse, type RequestContext } from './request-context.ts';
+import { allTopics, catalogStep, type RequestContext } from './request-context.ts';
 import { keepMsOf } from './undo/kind.ts';
 
 /** `undo` is the id that an operator wants the entry to get. */
@@ -26,15 +26,6 @@ type Answer = 'changed' | 'defaults';
 
 /** A record that would expire within this time counts as deleted by the change. */
 const SOON_MS = 3_600_000;
-
-export function changeSettings<Type extends Answer>(
-  context: RequestContext,
-  call: SettingsCall,
-  done: Done,
-  then: (reply: CatalogReply<Type>) => void,
-): void {
-  runTask(submitSettings<Type>(context, call), orRefuse(done, then));
-}
 
 export function* submitSettings<Type extends Answer>(
   context: RequestContext,
@@ -130,7 +121,7 @@ function* changesOf(context: RequestContext, call: SettingsCall): Task<Result<To
     const before = context.metadata.topic(reply.topic.id);
     return ok(before === undefined ? [] : [[before, reply.topic.settings]]);
   }
-  const topics = yield* wait<Result<readonly Topic[]>>((resume) => context.topics.list(resume));
+  const topics = yield* allTopics(context);
   if (!topics.ok) return topics;
   return ok(topics.value.map((topic) => [topic, applyDefaults(topic, reply.changed ?? {}).settings]));
 }

@@ -12,6 +12,7 @@ import type { QueueReply, SingleQueueRequest } from '../../src/requests/calls/qu
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
 import type { GroupRequest } from '../coordinator/contract.ts';
 import { gather } from '../messaging/gather.ts';
+import { runTask } from '../messaging/task.ts';
 import type { Member } from '../rocketmq/contract.ts';
 import { deleteGroupLimits } from './group-limits.ts';
 import { groupCall } from './groups.ts';
@@ -212,7 +213,7 @@ function deleteWithLimits(context: RequestContext, request: RequestOf<'deleteGro
     const isDeleted = reply?.call === call || isUnknown(reply);
     if (!isDeleted || groupLimitsOf(context.metadata.documents, group) === undefined) done(reply, holds);
     else if (validateOnly) done({ call, group }, holds);
-    else deleteGroupLimits(context, group, () => done({ call, group }, holds));
+    else runTask(deleteGroupLimits(context, group), () => done({ call, group }, holds));
   });
 }
 

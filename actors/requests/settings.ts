@@ -1,6 +1,6 @@
 /** Reads the node's settings, and stores changes of the live ones in the metadata log. */
 
-import { failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import {
   SETTINGS_DOCUMENTS,
@@ -17,33 +17,31 @@ import {
 import { undoEntry } from '../../src/model/operations/undo.ts';
 import { type AlteredDefaults, namesOf } from '../../src/model/topics/topic-defaults.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
-import type { CatalogReply } from '../messaging/ask-catalog.ts';
-import { askCatalogOrRefuse, type Done, NO_HOLDS, type RequestContext, refuse } from './request-context.ts';
-import { changeSettings } from './retention-changes.ts';
+import type { Task } from '../messaging/task.ts';
+import { catalogStep, handlerOf, type RequestContext } from './request-context.ts';
+import { submitSettings } from './retention-changes.ts';
 
-type Defaults = CatalogReply<'defaults'>;
+const NO_SETTINGS = failed('UNAVAILABLE', 'this node has no settings');
 
-export function settingsCall(
-  context: RequestContext,
-  asked: RequestOf<'settings'> | RequestOf<'alterSettings'>,
-  done: Done,
-): void {
-  const { settings } = context;
-  if (settings === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no settings'));
-  else if (asked.call === 'settings')
-    askCatalogOrRefuse<'defaults'>(context, { type: 'defaults' }, done, ({ altered }) =>
-      done({ call: 'settings', settings: withVersions(context, altered, settings.report(altered)) }, NO_HOLDS),
-    );
-  else {
-    const planned = settings.plan(asked.changes);
-    const plan = planned.ok ? withCondition(context, planned.value, asked) : planned;
-    if (!plan.ok) refuse(done, plan.fault);
-    else
-      alterDefaults(context, plan.value, asked, done, () =>
-        store(context, asked.validateOnly ? [] : plan.value.writes, done),
-      );
-  }
-}
+export const settings = handlerOf(function* (context) {
+  if (context.settings === undefined) return NO_SETTINGS;
+  const reply = yield* catalogStep<'defaults'>(context, { type: 'defaults' });
+  if (!reply.ok) return reply;
+  const { altered } = reply.value;
+  return ok({ call: 'settings', settings: withVersions(context, altered, context.settings.report(altered)) });
+});
+
+export const alterSettings = handlerOf(function* (context, request: RequestOf<'alterSettings'>) {
+  const planned = context.settings?.plan(request.changes) ?? NO_SETTINGS;
+  const plan = planned.ok ? withCondition(context, planned.value, request) : planned;
+  if (!plan.ok) return plan;
+  const altered = yield* alterDefaults(context, plan.value, request);
+  if (!altered.ok) return altered;
+  const { writes } = plan.value;
+  if (request.validateOnly || writes.length === 0) return ok({ call: request.call });
+  const written = yield* catalogStep(context, { type: 'writeDocuments', namespace: SETTINGS_DOCUMENTS, writes });
+  return written.ok ? ok({ call: request.call }) : written;
+});
 
 function withVersions({ metadata }: RequestContext, altered: AlteredDefaults, values: SettingValue[]): SettingValue[] {
   if (!supports(metadata.cluster, 'conditions')) return values;
@@ -72,38 +70,21 @@ function withCondition(
 }
 
 /** Comes first, because only the catalog can validate topic defaults. */
-function alterDefaults(
+function* alterDefaults(
   context: RequestContext,
-  { defaults: settings }: SettingsPlan,
+  { defaults }: SettingsPlan,
   { validateOnly = false, undo, ifVersion }: RequestOf<'alterSettings'>,
-  done: Done,
-  then: () => void,
-): void {
-  const alter = (scope: 'all' | 'node', changed: typeof settings, next: (response: Defaults) => void): void =>
-    changeSettings<'defaults'>(
-      context,
-      {
-        type: 'alterDefaults',
-        change: { scope, settings: changed, ...(ifVersion && scope === 'all' && { ifVersion }) },
-        validateOnly,
-        ...(undo && !undoEntry(context.metadata.documents, undo) && { undo }),
-      },
-      done,
-      next,
-    );
-  if (Object.keys(settings).length === 0) then();
-  else
-    alter('all', settings, ({ altered }) => {
-      // A value that a Kafka client has set for one broker would hide the new one.
-      const hiding = namesOf(altered.node).filter((name) => name in settings);
-      if (hiding.length === 0) then();
-      else alter('node', Object.fromEntries(hiding.map((name) => [name, null])), then);
+): Task<Result<unknown>> {
+  const alter = (scope: 'all' | 'node', changed: typeof defaults) =>
+    submitSettings<'defaults'>(context, {
+      type: 'alterDefaults',
+      change: { scope, settings: changed, ...(ifVersion && scope === 'all' && { ifVersion }) },
+      validateOnly,
+      ...(undo && !undoEntry(context.metadata.documents, undo) && { undo }),
     });
-}
-
-function store(context: RequestContext, writes: SettingsPlan['writes'], done: Done): void {
-  const respond = (): void => done({ call: 'alterSettings' }, NO_HOLDS);
-  const namespace = SETTINGS_DOCUMENTS;
-  if (writes.length === 0) respond();
-  else askCatalogOrRefuse(context, { type: 'writeDocuments', namespace, writes }, done, respond);
+  if (Object.keys(defaults).length === 0) return ok(null);
+  const reply = yield* alter('all', defaults);
+  // A value that a Kafka client has set for one broker would hide the new one.
+  const hiding = reply.ok ? namesOf(reply.value.altered.node).filter((name) => name in defaults) : [];
+  return hiding.length === 0 ? reply : yield* alter('node', Object.fromEntries(hiding.map((name) => [name, null])));
 }

@@ -6,12 +6,10 @@ import type { DocumentNamespace } from '../../src/model/metadata/state-kinds.ts'
 import { ROCKETMQ_TOPIC_DOCUMENTS } from '../../src/model/rocketmq/options.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { Attributes } from '../../src/protocols/rocketmq/attributes.ts';
-import { RocketmqError } from '../../src/protocols/rocketmq/errors.ts';
+import { RocketmqError, unwrap } from '../../src/protocols/rocketmq/errors.ts';
 import type { Task } from '../messaging/task.ts';
 import { updateDocument } from '../requests/named-queues/parts.ts';
-import { NO_HOLDS } from '../requests/request-context.ts';
 import type { Caller } from './caller.ts';
-import { replyOf } from './session.ts';
 
 export const TOPIC_DOCUMENTS = ROCKETMQ_TOPIC_DOCUMENTS;
 export const GROUP_DOCUMENTS = 'rocketmq-groups';
@@ -59,15 +57,8 @@ export function* writeConfig(
   key: string,
   decide: () => object | null,
 ): Task {
-  yield* replyOf((done) =>
-    updateDocument(
-      session.connection.requestContext,
-      { namespace, key, principal },
-      () => ok(decide()),
-      done,
-      () => done(null, NO_HOLDS),
-    ),
-  );
+  const place = { namespace, key, principal };
+  unwrap(yield* updateDocument(session.connection.requestContext, place, () => ok(decide())));
 }
 
 export function topicConfig(caller: Caller, { id, name, partitions: { length } }: Topic): TopicConfig {

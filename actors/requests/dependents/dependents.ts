@@ -6,28 +6,24 @@ import type { Dependents } from '../../../src/model/operations/dependents.ts';
 import { definitionOf } from '../../../src/model/queues/named-queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
-import { runTask, type Task, wait } from '../../messaging/task.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import type { Task } from '../../messaging/task.ts';
+import { allTopics, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
 import { Survey } from './survey.ts';
 
 /** No topic has this id, so only subscriptions by name match it. */
 const ABSENT = id<TopicId>(0);
 
-export function dependentsCall(context: RequestContext, request: RequestOf<'dependents'>, done: Done): void {
-  runTask(request.of === 'topic' ? ofTopic(context, request) : ofConsumer(context, request), (result) =>
-    result.ok ? done({ call: 'dependents', ...result.value }, NO_HOLDS) : refuse(done, result.fault),
-  );
-}
-
-export const allTopics = ({ topics }: RequestContext): Task<Result<readonly Topic[]>> =>
-  wait((resume) => topics.list(resume));
+export const dependentsCall = handlerOf(function* (context, request: RequestOf<'dependents'>) {
+  const result = yield* (request.of === 'topic' ? ofTopic : ofConsumer)(context, request);
+  return result.ok ? ok({ call: 'dependents', ...result.value }) : result;
+});
 
 function* ofTopic(context: RequestContext, request: RequestOf<'dependents'>): Task<Result<Dependents>> {
   const { name, mayBeAbsent, formerId } = request;
   // The readers of another topic that exists are not this caller's business.
   const absent = formerId === undefined || context.metadata.topic(formerId) ? ABSENT : formerId;
   const survey = new Survey(context);
-  const topic = yield* wait<Result<Topic>>((resume) => context.topics.byName(name, false, resume));
+  const topic = yield* topicNamed(context, name);
   if (topic.ok) {
     const partitions = yield* survey.measure([topic.value]);
     yield* survey.addTopics([topic.value], partitions);

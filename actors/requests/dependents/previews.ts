@@ -13,10 +13,9 @@ import type { PreviewRequest } from '../../../src/requests/calls/dependents.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
-import { catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
+import { allTopics, catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
 import { finalityNotes, submitSettings } from '../retention-changes.ts';
 import { isUnused } from '../undo/topics.ts';
-import { allTopics } from './dependents.ts';
 import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
 import { Survey } from './survey.ts';
 

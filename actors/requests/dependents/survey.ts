@@ -32,12 +32,12 @@ import { actorsInUse, queueLogsInUse } from '../../delivery/in-use.ts';
 import { routersOf } from '../../delivery/work.ts';
 import { gatherEach } from '../../messaging/gather.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
+import type { PartitionResponse } from '../../partition/contract.ts';
 import { BACKLOGS_COMMAND } from '../../queue-coordinator/contract.ts';
 import { SCHEDULERS } from '../../scheduler/contract.ts';
 import { askBriefly } from '../ask-queue-coordinator.ts';
 import { askGroupCoordinator } from '../groups.ts';
-import type { RequestContext } from '../request-context.ts';
+import { askPartition, type RequestContext, together } from '../request-context.ts';
 import { askScheduler } from '../scheduling.ts';
 
 /** A coordinator that is loading or moving does not answer. */
@@ -140,42 +140,26 @@ export class Survey {
 
   /** @param settingsOf asks each partition also what it would delete with these settings. */
   *measure(topics: readonly Topic[], settingsOf?: (topic: Topic) => TopicSettings): Task<Measured[]> {
-    const { actor, topics: cache } = this.#context;
-    const all = topics.flatMap((topic) => topic.partitions.map((log, index) => ({ topic, log, index })));
+    const all = topics.flatMap((topic) => topic.partitions.map((_, index) => ({ topic, index })));
     const measured: Measured[] = [];
     for (let at = 0; at < all.length; at += PARTITIONS_PER_ROUND) {
-      const answers = yield* this.#askAll<(typeof all)[number], Measured>(
-        all.slice(at, at + PARTITIONS_PER_ROUND),
-        ({ topic, log, index }, then, deadline) =>
-          actor.ask<PartitionRequest, Described>(
-            cache.addressOf(log),
-            { type: 'describe', ...(settingsOf && { settings: settingsOf(topic) }) },
-            (response) => {
-              if (response.type === 'refused') return then({ ok: false, fault: response.fault });
-              const { begin, appended: before, expiry, holders, hasMarkers, sizeBytes, end, durable } = response;
-              if (hasMarkers && before > begin) this.note(MARKERS);
-              then(
-                ok({
-                  topic: topic.id,
-                  partition: id(index),
-                  log,
-                  begin,
-                  before,
-                  sizeBytes,
-                  end,
-                  durable,
-                  ...(expiry && { expiry }),
-                  ...(holders && { holders }),
-                }),
-              );
-            },
-            deadline,
-          ),
-        `Some partitions ${NO_ANSWER}, so their messages are not counted.`,
-      );
-      measured.push(...answers);
+      const round = all.slice(at, at + PARTITIONS_PER_ROUND);
+      const answers = yield* together(round.map((part) => this.#measureOne(part.topic, part.index, settingsOf)));
+      if (answers.includes(null)) this.note(`Some partitions ${NO_ANSWER}, so their messages are not counted.`);
+      measured.push(...answers.filter((answer) => answer !== null));
     }
     return measured;
+  }
+
+  *#measureOne(topic: Topic, index: number, settingsOf?: (topic: Topic) => TopicSettings): Task<Measured | null> {
+    const log = topic.partitions[index] as PartitionId;
+    const request = { type: 'describe', ...(settingsOf && { settings: settingsOf(topic) }) } as const;
+    const described = yield* askPartition<'described'>(this.#context, log, request, ANSWER_MS_MAX);
+    if (!described.ok) return null;
+    const { begin, appended: before, expiry, holders, hasMarkers, sizeBytes, end, durable } = described.value;
+    if (hasMarkers && before > begin) this.note(MARKERS);
+    const span: OffsetSpan = { topic: topic.id, partition: id(index), log, begin, before };
+    return { ...span, sizeBytes, end, durable, ...(expiry && { expiry }), ...(holders && { holders }) };
   }
 
   /** What the groups, queues, sessions and components that read the topics still need of the spans. */

@@ -8,13 +8,12 @@ import { NO_IMPACT, noting } from '../../../src/model/operations/impact.ts';
 import { countText } from '../../../src/model/operations/impact-text.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
-import { clusterCall } from '../cluster.ts';
+import { changeCluster, describeCluster } from '../cluster.ts';
 import { delegations } from '../delegations.ts';
-import { allTopics } from '../dependents/dependents.ts';
 import { Survey } from '../dependents/survey.ts';
 import { mirrorCall } from '../mirrors.ts';
 import { checkActorsCall, pluginsCall } from '../plugins.ts';
-import { accessCall, handle, type RequestContext, refuse } from '../request-context.ts';
+import { accessCall, allTopics, handle, type RequestContext, refuse } from '../request-context.ts';
 import { undoCall } from '../undo/undo.ts';
 import type { Counted, Destructions } from './sequence.ts';
 
@@ -63,7 +62,7 @@ export const ADMINISTRATION = {
   },
   plugins: { check: pluginsCall, count: countPluginRemoval, keeps: 'never', apply: pluginsCall },
   checkActors: { check: checkActorsCall, keeps: 'never', apply: checkActorsCall },
-  changeCluster: { check: clusterCall, count: countNodeRemoval, keeps: 'never', apply: clusterCall },
+  changeCluster: { check: changeCluster, count: countNodeRemoval, keeps: 'never', apply: changeCluster },
   mirror: {
     check(context, request, done) {
       const options = JSON.stringify({ ...Object(tryParseJson(request.options)), dryRun: true });
@@ -101,7 +100,7 @@ function* countPluginRemoval(context: RequestContext, { name }: RequestOf<'plugi
 
 function* countNodeRemoval(context: RequestContext, { change }: RequestOf<'changeCluster'>): Counted<'changeCluster'> {
   if (change.kind !== 'removeNode') return ok({ impact: noting('Acknowledged messages of the group may be lost.') });
-  const described = yield* handle(context, clusterCall, { call: 'describeCluster' });
+  const described = yield* handle(context, describeCluster, { call: 'describeCluster' });
   if (!described.ok) return described;
   const { replicas = 0, leaders = 0 } = described.value.nodes.find(({ node }) => node === change.node) ?? {};
   const load = `hands over ${countText(replicas, 'replica')} and leads ${countText(leaders, 'partition')}`;

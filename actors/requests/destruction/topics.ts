@@ -11,12 +11,12 @@ import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
-import { changeTopic, defaultsCall } from '../catalog.ts';
+import { alterDefaults, changeTopic } from '../catalog.ts';
 import { ofAlteration, ofDefaults, ofDeletion, ofSettings } from '../dependents/previews.ts';
 import { lengthOf, type Measured, Survey } from '../dependents/survey.ts';
 import { deleteRecords } from '../partitions.ts';
 import { catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
-import { settingsCall } from '../settings.ts';
+import { alterSettings } from '../settings.ts';
 import { keepMsOf } from '../undo/kind.ts';
 import type { Counted, Destructions } from './sequence.ts';
 
@@ -36,8 +36,8 @@ export const TOPICS = {
     apply: changeTopic,
   },
   alterTopic: { check: changeTopic, count: ofAlteration, keeps: 'always', apply: changeTopic },
-  alterSettings: { check: settingsCall, count: ofSettings, keeps: 'always', apply: settingsCall },
-  alterDefaults: { check: defaultsCall, count: ofDefaults, keeps: 'always', apply: defaultsCall },
+  alterSettings: { check: alterSettings, count: ofSettings, keeps: 'always', apply: alterSettings },
+  alterDefaults: { check: alterDefaults, count: ofDefaults, keeps: 'always', apply: alterDefaults },
   emptyTopic: { check: handlerOf(checkEmptying), count: countEmptying, keeps: 'always', apply: handlerOf(empty) },
   // Kafka Streams trims its own topics all the time, so nothing is kept.
   deleteRecords: { check: deleteRecords, count: countTrimming, keeps: 'never', apply: deleteRecords },

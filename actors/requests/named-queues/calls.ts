@@ -1,6 +1,5 @@
 /** Creates, changes, lists and deletes named queues. */
 
-import { unreachable } from '../../../src/base/assert.ts';
 import { delegate, needsSources } from '../../../src/core/access/queue-definitions.ts';
 import { redefine } from '../../../src/core/delivery/definition.ts';
 import { unmarkFilter } from '../../../src/filter/filter.ts';
@@ -24,17 +23,23 @@ import type { QueueRef } from '../../../src/model/queues/queue.ts';
 import { hasOwnName } from '../../../src/model/topics/holders.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { NamedQueueRequest } from '../../../src/requests/calls/named-queues.ts';
-import type { RequestOf } from '../../../src/requests/request.ts';
+import type { Reply, RequestOf } from '../../../src/requests/request.ts';
 import { runTask, type Task } from '../../messaging/task.ts';
 import { limitGroup } from '../group-limits.ts';
+import { queueCall } from '../queues.ts';
 import {
+  allOk,
   allowanceOf,
   type Done,
-  gatherWhole,
+  handle,
   NO_HOLDS,
   RESPONSE_MS_MAX,
   type RequestContext,
   refuse,
+  respondTo,
+  type Serving,
+  together,
+  topicWithId,
 } from '../request-context.ts';
 import { groupCallWithRocketmq } from '../rocketmq-groups.ts';
 import { keepDefinition } from '../undo/queues.ts';
@@ -46,65 +51,33 @@ import { shareSession } from './share-session.ts';
 
 export function namedQueueCall(context: RequestContext, request: NamedQueueRequest, done: Done): void {
   const { loaded, documents } = context.metadata;
-  if (!loaded) {
-    refuse(done, fault('UNAVAILABLE', 'the metadata is loading'));
-    return;
-  }
-  const conflict = 'ifVersion' in request && conflictOf(documents, request);
-  if (conflict) return void refuse(done, conflict);
-  switch (request.call) {
-    case 'receive':
-      receive(context, request, done);
-      break;
-    case 'shareSession':
-      shareSession(context, request, done);
-      break;
-    case 'defineQueue': {
-      const topics = [...new Set(request.topics)];
-      const { filter } = request.settings ?? {};
-      const change = filter ? { ...request, settings: { ...request.settings, filter: unmarkFilter(filter) } } : request;
-      const settle = gatherWhole<Topic>(topics.length, done, (found) =>
-        runTask(prepare(context, change, found), (sources) =>
-          sources.ok ? define(context, change, found, sources.value, done) : refuse(done, sources.fault),
-        ),
-      );
-      for (const [index, topic] of topics.entries()) context.topics.lookUp(topic, (found) => settle(index, found));
-      break;
-    }
-    case 'queueDefinitions': {
-      const definitions =
-        request.name === undefined
-          ? documents
-              .list(QUEUE_DOCUMENTS)
-              .map(({ key }) => definitionOf(documents, key))
-              .filter(({ kind }) => kind !== 'unused' || request.unused)
-          : [definitionOf(documents, request.name)];
-      const delayMsMax = context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX;
-      // The 0.6.0 client takes the presence of both fields for capability flags.
-      const owned = request.name !== undefined && {
-        ownedJobs: { delayMsMax },
-        jobQuestions: true,
-        version: versionOf(documents, request.name),
-      };
-      const now = Math.floor(context.now());
-      done({ call: request.call, definitions: definitions.map(withoutUser), now, ...owned }, NO_HOLDS);
-      break;
-    }
-    case 'dropQueue':
-      if (request.validateOnly) checkDrop(context, request.name, done);
-      else
-        keepDeadLetters(context, request.name, done, () =>
-          runTask(keepDefinition(context, request.name, request.undo), (undo) =>
-            undo.ok ? drop(context, request, undo.value, done) : refuse(done, undo.fault),
-          ),
-        );
-      break;
-    case 'limitGroup':
-      limitGroup(context, request, (listed) => groupCallWithRocketmq(context, { call: 'groups' }, listed), done);
-      break;
-    default:
-      unreachable(request);
-  }
+  const conflict = loaded && 'ifVersion' in request && conflictOf(documents, request);
+  if (!loaded) refuse(done, fault('UNAVAILABLE', 'the metadata is loading'));
+  else if (conflict) refuse(done, conflict);
+  else if (request.call === 'receive') receive(context, request, done);
+  else if (request.call === 'shareSession') shareSession(context, request, done);
+  else if (request.call === 'queueDefinitions') done(listDefinitions(context, request), NO_HOLDS);
+  else if (request.call === 'defineQueue') runTask(define(context, withUnmarkedFilter(request)), respondTo(done));
+  else if (request.call === 'dropQueue') runTask(drop(context, request), respondTo(done));
+  else
+    runTask(limitGroup(context, request, handle(context, groupCallWithRocketmq, { call: 'groups' })), respondTo(done));
+}
+
+function listDefinitions(context: RequestContext, { call, name, unused }: RequestOf<'queueDefinitions'>): Reply {
+  const { documents } = context.metadata;
+  const names = name === undefined ? documents.list(QUEUE_DOCUMENTS).map(({ key }) => key) : [name];
+  const definitions = names
+    .map((one) => withoutUser(definitionOf(documents, one)))
+    .filter(({ kind }) => kind !== 'unused' || unused || name !== undefined);
+  const ownedJobs = { delayMsMax: context.settings?.delayMsMax() ?? JOB_DELAY_MS_MAX };
+  // The 0.6.0 client takes the presence of both fields for capability flags.
+  const owned = name !== undefined && { ownedJobs, jobQuestions: true, version: versionOf(documents, name) };
+  return { call, definitions, now: Math.floor(context.now()), ...owned };
+}
+
+function withUnmarkedFilter(request: RequestOf<'defineQueue'>): RequestOf<'defineQueue'> {
+  const { filter } = request.settings ?? {};
+  return filter ? { ...request, settings: { ...request.settings, filter: unmarkFilter(filter) } } : request;
 }
 
 const withoutUser = ({ runAs: _, ...definition }: QueueDefinition): QueueDefinition => definition;
@@ -152,13 +125,12 @@ function* startAddedPartitions(
   return null;
 }
 
-function define(
-  context: RequestContext,
-  request: RequestOf<'defineQueue'>,
-  topics: readonly Topic[],
-  sources: Sources,
-  done: Done,
-): void {
+function* define(context: RequestContext, request: RequestOf<'defineQueue'>): Serving {
+  const found = allOk(yield* together([...new Set(request.topics)].map((topic) => topicWithId(context, topic))));
+  if (!found.ok) return found;
+  const topics = found.value;
+  const sources = yield* prepare(context, request, topics);
+  if (!sources.ok) return sources;
   const { name } = request;
   const before = definitionOf(context.metadata.documents, name);
   const decide = (): Result<QueueDefinition | null> => {
@@ -181,73 +153,69 @@ function define(
     const owned = stateRefusal(context.metadata.documents, request.settings?.deadLetterTopic ?? '');
     if (owned !== null) return { ok: false, fault: owned };
     if (kind === 'unused' && Object.keys({ ...settings, ...share }).length === 0) return ok(null);
-    return (
-      checkRoom(context, QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX) ??
-      delegate(context.security, context.principal?.(), { current, next: next.value, change: request }, [
-        ...sources,
-        ...topics.map((topic) => topic.name),
-      ])
-    );
+    const full = context.metadata.documents.checkCount(QUEUE_DOCUMENTS, name, NAMED_QUEUES_MAX, allowanceOf(context));
+    if (full) return { ok: false, fault: full };
+    const consumed = [...sources.value, ...topics.map((topic) => topic.name)];
+    return delegate(context.security, context.principal?.(), { current, next: next.value, change: request }, consumed);
   };
-  const respond = (definition: QueueDefinition | null): void =>
-    done({ call: 'defineQueue', definition: withoutUser(definition ?? before) }, NO_HOLDS);
+  const replyWith = (definition: QueueDefinition | null): Result<Reply> =>
+    ok({ call: 'defineQueue', definition: withoutUser(definition ?? before) });
   if (request.validateOnly === true) {
     const decided = decide();
-    if (decided.ok) respond(decided.value);
-    else refuse(done, decided.fault);
-    return;
+    return decided.ok ? replyWith(decided.value) : decided;
   }
-  const apply = (definition: QueueDefinition | null): void => {
-    if (definition === null || definition.kind === 'unused') return void respond(definition);
-    const settings = declaredSettings(definition);
-    const { documents } = context.metadata;
-    // A worker that starts during a change of the settings must not bring the old ones back.
-    const version = documents.get(QUEUE_DOCUMENTS, name)?.json === JSON.stringify(definition) && {
-      definitionsVersion: documents.version(QUEUE_DOCUMENTS),
-    };
-    const declare = (queues: readonly QueueRef[], then = (): void => respond(definition)): void =>
-      askQueues(
-        context,
-        queues.map((queue) => ({
-          call: 'declareQueue' as const,
-          queue,
-          settings,
-          from: request.from ?? 'begin',
-          ...version,
-        })),
-        done,
-        then,
-      );
-    const added = topics.flatMap(({ id, partitions }) =>
-      partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex })),
-    );
-    const from = (request.from ?? 'begin') === 'begin' ? WHOLE_BACKLOG : request.from;
-    const backlog = typeof from === 'object' && { since: from.timestamp };
-    const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));
-    if (definition.kind === 'indexed')
-      declare([{ name }], () => askQueues(context, bindings, done, () => respond(definition)));
-    else if (before.kind === 'unused' || JSON.stringify(before) === JSON.stringify(definition)) declare(added);
-    else withParts(context, { name }, done, (parts) => declare([...parts, ...added]));
-  };
-  const update = (): void => updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide, done, apply);
   const { deadLetterTopic = before.settings.deadLetterTopic } = request.settings ?? {};
-  if (deadLetterTopic === before.settings.deadLetterTopic || !decide().ok) update();
-  else keepDeadLetters(context, name, done, update);
+  if (deadLetterTopic !== before.settings.deadLetterTopic && decide().ok) {
+    const kept = yield* keepDeadLetters(context, name);
+    if (!kept.ok) return kept;
+  }
+  const written = yield* updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, decide);
+  if (!written.ok) return written;
+  const definition = written.value;
+  if (definition === null || definition.kind === 'unused') return replyWith(definition);
+  const hasChanged = before.kind !== 'unused' && JSON.stringify(before) !== JSON.stringify(definition);
+  const declared = yield* declareParts(context, request, definition, topics, hasChanged);
+  return declared.ok ? replyWith(definition) : declared;
+}
+
+const partsIn = (name: string, { id, partitions }: Topic): QueueRef[] =>
+  partitions.map((_, index) => ({ name, topic: id, partition: index as PartitionIndex }));
+
+/** Starts the queue in the added topics. If its definition has changed, its present parts get the new settings too. */
+function* declareParts(
+  context: RequestContext,
+  { name, from = 'begin' }: RequestOf<'defineQueue'>,
+  definition: QueueDefinition,
+  topics: readonly Topic[],
+  hasChanged: boolean,
+): Task<Result<unknown>> {
+  const settings = declaredSettings(definition);
+  const { documents } = context.metadata;
+  // A worker that starts during a change of the settings must not bring the old ones back.
+  const version = documents.get(QUEUE_DOCUMENTS, name)?.json === JSON.stringify(definition) && {
+    definitionsVersion: documents.version(QUEUE_DOCUMENTS),
+  };
+  const declaration = (queue: QueueRef) => ({ call: 'declareQueue', queue, settings, from, ...version }) as const;
+  if (definition.kind === 'indexed') {
+    const start = from === 'begin' ? WHOLE_BACKLOG : from;
+    const backlog = typeof start === 'object' && { since: start.timestamp };
+    const bindings = topics.map(({ id }) => ({ call: 'bind' as const, queue: { name }, topic: id, ...backlog }));
+    const declared = yield* askQueues(context, [declaration({ name })]);
+    return declared.ok ? yield* askQueues(context, bindings) : declared;
+  }
+  const present = hasChanged ? yield* findParts(context, { name }) : ok<QueueRef[]>([]);
+  if (!present.ok) return present;
+  const added = topics.flatMap((topic) => partsIn(name, topic));
+  return yield* askQueues(context, [...present.value, ...added].map(declaration));
 }
 
 /** Before a queue gives up a dead-letter topic with a name of its own, the queue that tracks its dead letters must exist. */
-function keepDeadLetters(context: RequestContext, queue: string, done: Done, then: () => void): void {
+function keepDeadLetters(context: RequestContext, owner: string): Task<Result<unknown>> {
   const { metadata } = context;
-  const { deadLetterTopic: name = '' } = definitionOf(metadata.documents, queue).settings;
+  const { deadLetterTopic: name = '' } = definitionOf(metadata.documents, owner).settings;
   const topic = hasOwnName(name) && definitionOf(metadata.documents, name).kind === 'unused' && metadata.topic(name);
-  if (!topic) return void then();
-  const parts = topic.partitions.map((_, index) => ({ name, topic: topic.id, partition: index as PartitionIndex }));
-  askQueues(
-    context,
-    parts.map((part) => ({ call: 'declareQueue' as const, queue: part })),
-    done,
-    then,
-  );
+  const declarations = (topic ? partsIn(name, topic) : []).map((queue) => ({ call: 'declareQueue' as const, queue }));
+  return askQueues(context, declarations);
 }
 
 /** An outcome queue that is trimmed must not be a part of a named queue. */
@@ -258,51 +226,33 @@ function takenOutcomeName(documents: Documents, { name, kind, settings }: QueueD
 }
 
 /** The definition goes first, so that consumers stop declaring parts. Repeating the request finishes an interrupted one. */
-function drop(context: RequestContext, request: RequestOf<'dropQueue'>, undo: string | undefined, done: Done): void {
-  const { name } = request;
-  const existed = definitionOf(context.metadata.documents, name).kind !== 'unused';
-  updateDocument(
-    context,
-    { namespace: QUEUE_DOCUMENTS, key: name },
-    () => {
-      const conflict = conflictOf(context.metadata.documents, request);
-      return conflict === null ? ok(null) : { ok: false, fault: conflict };
-    },
-    done,
-    () =>
-      withParts(context, { name, dropsDormant: { undo } }, done, (parts) => {
-        if (!existed && parts.length === 0) refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
-        else
-          askQueues(
-            context,
-            parts.map((queue) => ({ call: 'deleteQueue' as const, queue, ...(undo && { undo }) })),
-            done,
-            () => done({ call: 'dropQueue' }, NO_HOLDS),
-          );
-      }),
-  );
-}
-
-function checkDrop(context: RequestContext, name: string, done: Done): void {
-  withParts(context, { name }, done, (parts) => {
-    if (parts.length > 0 || definitionOf(context.metadata.documents, name).kind !== 'unused')
-      done({ call: 'dropQueue' }, NO_HOLDS);
-    else refuse(done, fault('UNKNOWN_QUEUE', `queue ${name} does not exist`));
+function* drop(context: RequestContext, request: RequestOf<'dropQueue'>): Serving {
+  const { call, name } = request;
+  const isDefined = (): boolean => definitionOf(context.metadata.documents, name).kind !== 'unused';
+  const unknown = failed('UNKNOWN_QUEUE', `queue ${name} does not exist`);
+  if (request.validateOnly) {
+    const parts = yield* findParts(context, { name });
+    if (!parts.ok) return parts;
+    return parts.value.length > 0 || isDefined() ? ok({ call }) : unknown;
+  }
+  const letters = yield* keepDeadLetters(context, name);
+  const kept = letters.ok ? yield* keepDefinition(context, name, request.undo) : letters;
+  if (!kept.ok) return kept;
+  const undo = kept.value;
+  const existed = isDefined();
+  const removed = yield* updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, () => {
+    const conflict = conflictOf(context.metadata.documents, request);
+    return conflict === null ? ok(null) : { ok: false, fault: conflict };
   });
+  const parts = removed.ok ? yield* findParts(context, { name, dropsDormant: { undo } }) : removed;
+  if (!parts.ok) return parts;
+  if (!existed && parts.value.length === 0) return unknown;
+  const deletions = parts.value.map((queue) => ({ call: 'deleteQueue' as const, queue, ...(undo && { undo }) }));
+  const deleted = yield* askQueues(context, deletions);
+  return deleted.ok ? ok({ call }) : deleted;
 }
 
-function withParts(
-  context: RequestContext,
-  query: { name: string; dropsDormant?: { undo: string | undefined } },
-  done: Done,
-  then: (parts: QueueRef[]) => void,
-): void {
-  askQueues(context, [{ call: 'listQueues', ...query }], done, (lists) =>
-    then(lists.flatMap(({ queues }) => queues.map(({ queue }) => queue))),
-  );
-}
-
-function checkRoom(context: RequestContext, namespace: string, key: string, countMax: number): Result<never> | null {
-  const full = context.metadata.documents.checkCount(namespace, key, countMax, allowanceOf(context));
-  return full && { ok: false, fault: full };
+function* findParts(context: RequestContext, query: Omit<RequestOf<'listQueues'>, 'call'>): Task<Result<QueueRef[]>> {
+  const listed = yield* handle(context, queueCall, { call: 'listQueues', ...query });
+  return listed.ok ? ok(listed.value.queues.map(({ queue }) => queue)) : listed;
 }

@@ -7,17 +7,18 @@ import type { DocumentNamespace } from '../../../src/model/metadata/state-kinds.
 import type { QueueReport } from '../../../src/model/queues/queue.ts';
 import type { QueueRequest } from '../../../src/requests/calls/queues.ts';
 import type { ReplyOf } from '../../../src/requests/request.ts';
-import { askCatalog } from '../../messaging/ask-catalog.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { queueCall } from '../queues.ts';
 import {
+  allOk,
   allowanceOf,
-  type Done,
-  gatherWhole,
+  catalogStep,
+  handle,
+  pause,
   RESPONSE_MS_MAX,
   type RequestContext,
-  refuse,
   resultOf,
+  together,
 } from '../request-context.ts';
 
 /** Time for the winner of a conflict to become visible on this shard. */
@@ -31,21 +32,15 @@ export function askQueue<R extends QueueRequest>(
   queueCall(context, request, (reply) => then(resultOf<R['call']>(reply)));
 }
 
-/** Calls `then` if all requests succeed; otherwise rejects the client's request. */
-export function askQueues<R extends QueueRequest>(
-  context: RequestContext,
-  requests: readonly R[],
-  done: Done,
-  then: (replies: readonly ReplyOf<R['call']>[]) => void,
-): void {
-  const settle = gatherWhole(requests.length, done, then);
-  for (const [index, request] of requests.entries()) askQueue(context, request, (reply) => settle(index, reply));
+/** Sends the requests at the same time, and fails if any of them does. */
+export function* askQueues(context: RequestContext, requests: readonly QueueRequest[]): Task<Result<unknown>> {
+  return allOk(yield* together(requests.map((request) => handle(context, queueCall, request))));
 }
 
 /** The parts of one native queue, or of all. */
 export function* listParts(context: RequestContext, name?: string): Task<Result<readonly QueueReport[]>> {
   const request = { call: 'listQueues', brief: true, ...(name !== undefined && { name }) } as const;
-  const listed = yield* wait<Result<ReplyOf<'listQueues'>>>((resume) => askQueue(context, request, resume));
+  const listed = yield* handle(context, queueCall, request);
   return listed.ok ? ok(listed.value.queues) : listed;
 }
 
@@ -72,47 +67,25 @@ interface DocumentPlace {
   readonly principal?: Principal;
 }
 
-/** {@link updateDocument} as a step of a task. */
-export const documentStep = (
-  context: RequestContext,
-  place: DocumentPlace,
-  decide: () => Result<object>,
-): Task<Result<unknown>> =>
-  wait((resume) =>
-    updateDocument(
-      context,
-      place,
-      decide,
-      (refusal) => resume(resultOf(refusal)),
-      () => resume(ok(null)),
-    ),
-  );
-
 /** Writes the value that `decide` derives from the current metadata, and decides again after a concurrent write. */
-export function updateDocument<T>(
+export function* updateDocument<T>(
   context: RequestContext,
   { namespace, key, principal }: DocumentPlace,
   decide: () => Result<T | null>,
-  done: Done,
-  then: (value: T | null) => void,
-): void {
+): Task<Result<T | null>> {
   const deadline = context.monotonic() + RESPONSE_MS_MAX;
-  const attempt = (): void => {
+  for (;;) {
     const current = context.metadata.documents.get(namespace, key);
     const decided = decide();
-    const json = decided.ok && decided.value !== null ? JSON.stringify(decided.value) : null;
-    if (!decided.ok) refuse(done, decided.fault);
-    else if (json === (current?.json ?? null)) then(decided.value);
-    else {
-      const writes = [{ key, json, ifVersion: current?.version ?? 0 }];
-      const allowance = allowanceOf(context, principal);
-      askCatalog(context.actor, { type: 'writeDocuments', namespace, writes, allowance }, deadline, (written) => {
-        const retryAt = context.monotonic() + CONFLICT_RETRY_MS;
-        if (written.ok) then(decided.value);
-        else if (written.fault.code === 'VERSION_CONFLICT' && retryAt < deadline) context.actor.alarm(retryAt, attempt);
-        else refuse(done, written.fault);
-      });
-    }
-  };
-  attempt();
+    if (!decided.ok) return decided;
+    const json = decided.value === null ? null : JSON.stringify(decided.value);
+    if (json === (current?.json ?? null)) return decided;
+    const writes = [{ key, json, ifVersion: current?.version ?? 0 }];
+    const allowance = allowanceOf(context, principal);
+    const written = yield* catalogStep(context, { type: 'writeDocuments', namespace, writes, allowance }, deadline);
+    if (written.ok) return decided;
+    if (written.fault.code !== 'VERSION_CONFLICT' || context.monotonic() + CONFLICT_RETRY_MS >= deadline)
+      return written;
+    yield* pause(context, CONFLICT_RETRY_MS);
+  }
 }

@@ -14,34 +14,19 @@ import {
   type QueueDefinition,
 } from '../../../src/model/queues/named-queue.ts';
 import { coordinatorOfScope, QUEUE_DEFAULTS } from '../../../src/model/queues/queue.ts';
-import type { QueueReply, QueueRequest } from '../../../src/requests/calls/queues.ts';
-import type { ReplyOf } from '../../../src/requests/request.ts';
 import { AMQP_EXTENSION } from '../../amqp/contract.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { RETURN_COMMAND, type ReturnCommand, type Returned } from '../../queue-coordinator/contract.ts';
-import { askCoordinator, commandResult } from '../ask-queue-coordinator.ts';
-import { askQueue, documentStep } from '../named-queues/parts.ts';
-import type { RequestContext } from '../request-context.ts';
+import { askCommand } from '../ask-queue-coordinator.ts';
+import { listParts, updateDocument } from '../named-queues/parts.ts';
+import { queueCall } from '../queues.ts';
+import { handle, type RequestContext } from '../request-context.ts';
 import { denyAfterWait } from '../request-guard.ts';
 import { changeEntries, deletedTopicOf, keepMsOf, type UndoKind } from './kind.ts';
 
 const topicsOf = ({ shares }: QueueUndo): TopicId[] => [
   ...new Set(Object.values(shares).flatMap(({ topics }) => topics)),
 ];
-
-const ask = <R extends QueueRequest>(context: RequestContext, request: R): Task<Result<ReplyOf<R['call']>>> =>
-  wait((resume) => askQueue(context, request, resume));
-
-function* command<T>(
-  context: RequestContext,
-  log: PartitionId,
-  extension: string,
-  scope: string,
-  given: unknown,
-): Task<Result<T>> {
-  const request = { call: 'queueCommand', extension, scope, command: given } as const;
-  return commandResult(yield* wait<Result<QueueReply>>((resume) => askCoordinator(context, log, request, resume)));
-}
 
 /** Stores the entry of a named queue before its definition is deleted. Returns its id, unless nothing is kept. */
 export function* keepDefinition(
@@ -107,14 +92,9 @@ function* apply(context: RequestContext, entry: QueueUndo, validateOnly: boolean
   if (obstacle !== null) return { ok: false, fault: obstacle };
   const notes: string[] = [];
   if (amqp !== undefined) {
-    const revive = { op: 'revive', vhost: amqp.vhost, entry, validateOnly };
-    const revived = yield* command<string[]>(
-      context,
-      coordinatorOfScope(amqp.vhost),
-      AMQP_EXTENSION,
-      amqp.vhost,
-      revive,
-    );
+    const scope = amqp.vhost;
+    const revive = { extension: AMQP_EXTENSION, scope, command: { op: 'revive', vhost: scope, entry, validateOnly } };
+    const revived = yield* askCommand<string[]>(context, coordinatorOfScope(scope), revive);
     if (!revived.ok) return revived;
     notes.push(...revived.value);
   }
@@ -126,8 +106,9 @@ function* apply(context: RequestContext, entry: QueueUndo, validateOnly: boolean
   // Every coordinator is asked first, so that a refusal changes nothing.
   for (const isCheck of validateOnly ? [true] : [true, false])
     for (const log of Object.keys(entry.shares)) {
-      const request: ReturnCommand = { undo: id, validateOnly: isCheck, ...former };
-      const reply = yield* command<Returned>(context, Number(log) as PartitionId, RETURN_COMMAND, '', request);
+      const command: ReturnCommand = { undo: id, validateOnly: isCheck, ...former };
+      const request = { extension: RETURN_COMMAND, scope: '', command };
+      const reply = yield* askCommand<Returned>(context, Number(log) as PartitionId, request);
       if (!reply.ok) return reply;
       if (isCheck === validateOnly)
         for (const name of ['returned', 'repeated', 'skipped'] as const) total[name] += reply.value[name];
@@ -161,17 +142,16 @@ function protectionOf({ metadata }: RequestContext, { definition }: QueueUndo): 
 /** Puts the former definition back, and brings the parts in line that a worker has declared meanwhile. */
 function* define(context: RequestContext, definition: QueueDefinition): Task<Result<unknown>> {
   const { name, kind } = definition;
-  const written = yield* documentStep(context, { namespace: QUEUE_DOCUMENTS, key: name }, () => ok(definition));
-  const listed = written.ok ? yield* ask(context, { call: 'listQueues', name, brief: true }) : written;
+  const written = yield* updateDocument(context, { namespace: QUEUE_DOCUMENTS, key: name }, () => ok(definition));
+  const listed = written.ok ? yield* listParts(context, name) : written;
   if (!listed.ok) return listed;
   const settings = { ...QUEUE_DEFAULTS, ...definition.settings };
-  for (const { queue, settings: present } of listed.value.queues) {
+  for (const { queue, settings: present } of listed.value) {
     const isStray = 'topic' in queue !== (kind === 'partition');
     if (!isStray && JSON.stringify({ ...settings, ...present }) === JSON.stringify(settings)) continue;
-    const done = yield* ask(
-      context,
-      isStray ? { call: 'deleteQueue', queue } : { call: 'declareQueue', queue, settings, reorders: true },
-    );
+    const done = yield* isStray
+      ? handle(context, queueCall, { call: 'deleteQueue', queue })
+      : handle(context, queueCall, { call: 'declareQueue', queue, settings, reorders: true });
     if (!done.ok && done.fault.code !== 'UNKNOWN_QUEUE') return done;
   }
   return ok(null);

@@ -10,9 +10,8 @@ import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/
 import { definitionOf } from '../../../src/model/queues/named-queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../messaging/task.ts';
-import { allTopics } from '../dependents/dependents.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
-import { catalogStep, type RequestContext } from '../request-context.ts';
+import { allTopics, catalogStep, type RequestContext } from '../request-context.ts';
 import type { UndoKind } from './kind.ts';
 
 /** For more topics, the commands that rewind consumers are not listed. */

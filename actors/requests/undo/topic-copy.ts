@@ -1,11 +1,10 @@
 /** Appends the records of the topic that has taken a kept topic's name to the kept one. It can be repeated, also at once. */
 
-import type { Unnumbered } from '../../../runtime/ask.ts';
 import { groupBy } from '../../../src/base/collections.ts';
 import { needsSequencer } from '../../../src/core/delivery/order.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
-import { id, type PartitionId } from '../../../src/model/ids.ts';
+import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import {
@@ -18,9 +17,8 @@ import {
 import type { Partitioner, Topic } from '../../../src/model/topics/topic.ts';
 import { BatchBuilder, recordBytesMax } from '../../../src/records/batch-builder.ts';
 import type { ProducerReport } from '../../../src/requests/calls/transactions.ts';
-import { ask, type Task, wait } from '../../messaging/task.ts';
-import type { PartitionRequest, PartitionResponse } from '../../partition/contract.ts';
-import { pause, type RequestContext } from '../request-context.ts';
+import { type Task, wait } from '../../messaging/task.ts';
+import { askPartition, pause, type RequestContext } from '../request-context.ts';
 
 const READ_BYTES = 512 * KIB;
 const BATCH_BYTES = 256 * KIB;
@@ -31,19 +29,6 @@ const ANSWER_MS_MAX = 10_000;
 const SETTLE_MS_MAX = 2_000;
 const SETTLE_POLL_MS = 10;
 
-type ResponseOf<Type> = Extract<PartitionResponse, { readonly type: Type }>;
-
-export function* askPartition<Type extends PartitionResponse['type']>(
-  context: RequestContext,
-  log: PartitionId,
-  request: Unnumbered<PartitionRequest>,
-): Task<Result<ResponseOf<Type>>> {
-  const leader = context.topics.addressOf(log);
-  const deadline = context.monotonic() + ANSWER_MS_MAX;
-  const response = yield* ask<PartitionRequest, PartitionResponse>(context.actor, leader, request, deadline);
-  return response.type === 'refused' ? { ok: false, fault: response.fault } : ok(response as ResponseOf<Type>);
-}
-
 /** Waits until the partition has committed all of its log. With `frozenVersion`, it can then get no further record. */
 export function* settled(
   context: RequestContext,
@@ -52,7 +37,8 @@ export function* settled(
 ): Task<Result<{ readonly end: number; readonly producers: readonly ProducerReport[] }>> {
   const deadline = context.monotonic() + SETTLE_MS_MAX;
   for (;;) {
-    const state = yield* askPartition<'producers'>(context, log, { type: 'producers', settled: { frozenVersion } });
+    const request = { type: 'producers', settled: { frozenVersion } } as const;
+    const state = yield* askPartition<'producers'>(context, log, request, ANSWER_MS_MAX);
     if (state.ok) return ok({ end: state.value.end as number, producers: state.value.producers });
     if (!state.fault.retryable || context.monotonic() > deadline) return state;
     yield* pause(context, SETTLE_POLL_MS);
@@ -74,10 +60,11 @@ function* read(
   bytesMax: number,
 ): Task<Result<Page>> {
   const log = topic.partitions[index] as PartitionId;
-  const reply = yield* askPartition<'records'>(context, log, { type: 'read', offset: id(from), bytesMax });
+  const request = { type: 'read', offset: id<Offset>(from), bytesMax } as const;
+  const reply = yield* askPartition<'records'>(context, log, request, ANSWER_MS_MAX);
   if (!reply.ok) {
     if (reply.fault.code !== 'OFFSET_OUT_OF_RANGE') return reply;
-    const begin = yield* askPartition<'found'>(context, log, { type: 'find', at: 'begin' });
+    const begin = yield* askPartition<'found'>(context, log, { type: 'find', at: 'begin' }, ANSWER_MS_MAX);
     if (!begin.ok) return begin;
     return begin.value.offset > from ? yield* read(context, topic, index, begin.value.offset, bytesMax) : reply;
   }
@@ -180,7 +167,7 @@ export class TopicCopy {
         continue;
       const bytes = builder.finish(context.crc32c, { producer: copierFields(source, offset, builder.count) });
       const undo = { after: copied.get(copier) ?? -1 };
-      const appended = yield* askPartition(context, log, { type: 'append', acks: 'all', bytes, undo });
+      const appended = yield* askPartition(context, log, { type: 'append', acks: 'all', bytes, undo }, ANSWER_MS_MAX);
       if (!appended.ok) return appended;
       copied.set(copier, offset);
     }

@@ -8,7 +8,7 @@ import type { TopicUndoStep } from '../../../src/core/catalog/topic-undo.ts';
 import { CLUSTER, type Principal } from '../../../src/model/access/access.ts';
 import { appOfTopic } from '../../../src/model/budgets/app.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { id } from '../../../src/model/ids.ts';
+import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { nodesOf } from '../../../src/model/metadata/cluster.ts';
 import { handlesMessages, NO_ANSWER } from '../../../src/model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
@@ -20,13 +20,12 @@ import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { QueueReply } from '../../../src/requests/calls/queues.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { gatherEach } from '../../messaging/gather.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import { ask, type Task, wait } from '../../messaging/task.ts';
 import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '../../metadata-cache/contract.ts';
 import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
 import { askBriefly } from '../ask-queue-coordinator.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
-import { allowanceOf, catalogStep, pause, type RequestContext } from '../request-context.ts';
+import { allowanceOf, catalogStep, pause, type RequestContext, together } from '../request-context.ts';
 import type { UndoKind } from './kind.ts';
 import { partitionerOf, settled, TopicCopy } from './topic-copy.ts';
 
@@ -73,20 +72,11 @@ export function* isUnused({ metadata, actor, node, shards, monotonic }: RequestC
     });
   });
   const byCache = [...groupBy(places, ({ cache }) => `${cache.node} ${cache.name}`).values()];
-  const answers = yield* wait<readonly boolean[]>((resume) =>
-    gatherEach(
-      byCache,
-      (own, done: (areUnused: boolean) => void) =>
-        void actor.ask<MetadataRequest, UnusedReport>(
-          own[0].cache,
-          { type: 'checkUnused', partitions: own.map(({ log }) => log) },
-          (response) => done(response.type === 'unusedReport' && response.areUnused),
-          monotonic() + UNUSED_MS_MAX,
-        ),
-      resume,
-    ),
-  );
-  return answers.every(Boolean);
+  const checks = byCache.map((own) => {
+    const request = { type: 'checkUnused', partitions: own.map(({ log }) => log) } as const;
+    return ask<MetadataRequest, UnusedReport>(actor, own[0].cache, request, monotonic() + UNUSED_MS_MAX);
+  });
+  return (yield* together(checks)).every((response) => response.type === 'unusedReport' && response.areUnused);
 }
 
 export const TOPIC_KIND: UndoKind<TopicUndo> = { refusal, apply };
@@ -240,20 +230,20 @@ function* finishFrozen(
 
 /** A queue that has only known the newer topic continues where that topic's records begin in the kept one. */
 function* addParts(context: RequestContext, kept: Topic, newer: Topic, ends: readonly number[]): Task<Result<unknown>> {
-  const ask = (...[log, request]: [Parameters<typeof askBriefly>[1], Parameters<typeof askBriefly>[2]]) =>
-    wait<Result<QueueReply>>((resume) => askBriefly(context, log, request, resume));
-  const command = (command: KeptPart | { readonly topic: number }) =>
-    ({ call: 'queueCommand', extension: KEPT_PART_COMMAND, scope: '', command }) as const;
+  const send = (log: PartitionId, command: KeptPart | { readonly topic: number }): Task<Result<QueueReply>> => {
+    const request = { call: 'queueCommand', extension: KEPT_PART_COMMAND, scope: '', command } as const;
+    return wait((resume) => askBriefly(context, log, request, resume));
+  };
   const queues = new Map<string, KeptPart['settings']>();
   for (const log of queueLogsInUse(context.metadata)) {
-    const listed = yield* ask(log, command({ topic: newer.id }));
+    const listed = yield* send(log, { topic: newer.id });
     if (!listed.ok) return listed;
     for (const [name, settings] of (listed.value as { result: typeof queues }).result) queues.set(name, settings);
   }
   for (const [name, settings] of queues)
     for (const [index, log] of kept.partitions.entries()) {
       const ref = { name, topic: kept.id, partition: id<never>(index) };
-      const added = yield* ask(coordinatorOfPartition(log), command({ ref, settings, start: [log, ends[index] ?? 0] }));
+      const added = yield* send(coordinatorOfPartition(log), { ref, settings, start: [log, ends[index] ?? 0] });
       if (!added.ok) return added;
     }
   return ok(null);

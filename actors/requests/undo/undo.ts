@@ -4,9 +4,8 @@ import { quoteShort } from '../../../src/base/text.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
 import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '../../../src/model/operations/undo.ts';
 import type { Undoable } from '../../../src/requests/calls/undo.ts';
-import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
-import { runTask, type Task } from '../../messaging/task.ts';
-import { type Done, NO_HOLDS, type RequestContext, refuse } from '../request-context.ts';
+import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
+import { handlerOf } from '../request-context.ts';
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
 import { OFFSETS_KIND } from './offsets.ts';
 import { QUEUE_KIND } from './queues.ts';
@@ -22,25 +21,17 @@ const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry
 
 const kindOf = ({ kind }: UndoEntry) => KINDS[kind] as UndoKind<UndoEntry> | undefined;
 
-export function undoCall(context: RequestContext, request: RequestOf<'undo'>, done: Done): void {
+export const undoCall = handlerOf(function* (context, request: RequestOf<'undo'>) {
   const keepMs = keepMsOf(context);
-  runTask(serve(context, request, keepMs), (result) =>
-    result.ok ? done({ call: 'undo', keepMs, entries: [], ...result.value }, NO_HOLDS) : refuse(done, result.fault),
-  );
-}
-
-function* serve(
-  context: RequestContext,
-  request: RequestOf<'undo'>,
-  keepMs: number,
-): Task<Result<Partial<ReplyOf<'undo'>>>> {
+  const replyWith = (fields: Partial<ReplyOf<'undo'>>): Result<Reply> =>
+    ok({ call: 'undo', keepMs, entries: [], ...fields });
   const { documents } = context.metadata;
   const { action, id, validateOnly = false } = request;
-  if (action === 'offer') return ok(keepMs > 0 ? { offered: newUndoId(context.freshId()) } : {});
+  if (action === 'offer') return replyWith(keepMs > 0 ? { offered: newUndoId(context.freshId()) } : {});
   const selected = id === undefined ? [...undoEntries(documents).values()] : [undoEntry(documents, id) ?? []].flat();
   const allowed = selected.filter((entry) => kindOf(entry)?.refusal(context, entry) === null);
   const entries = allowed.map((entry) => describe(entry, keepMs)).reverse();
-  if (action === 'list') return ok({ entries });
+  if (action === 'list') return replyWith({ entries });
 
   if (id === undefined) return failed('INVALID_REQUEST', `undo ${action} needs an id`);
   const [entry] = selected;
@@ -50,13 +41,13 @@ function* serve(
   if (refusal !== null) return { ok: false, fault: refusal };
   if (action === 'apply') {
     const impact = yield* kind.apply(context, entry, validateOnly);
-    return impact.ok ? ok({ entries, impact: impact.value }) : impact;
+    return impact.ok ? replyWith({ entries, impact: impact.value }) : impact;
   }
   if (entry.isApplying)
     return failed('INVALID_REQUEST', `the undo of ${id} has begun; finish it with "callboard undo apply ${id}"`);
   const forgotten = validateOnly ? ok(null) : yield* changeEntries(context, { action: 'forget', ids: [id] });
-  return forgotten.ok ? ok({ entries, impact: { deleted: entry.messages, effects: [], notes: [] } }) : forgotten;
-}
+  return forgotten.ok ? replyWith({ entries, impact: { deleted: entry.messages, effects: [], notes: [] } }) : forgotten;
+});
 
 const unknownEntry = (id: string): Fault =>
   fault('UNKNOWN_UNDO', `nothing is kept under the id ${quoteShort(id)}; it was undone, forgotten or given up`);

@@ -6,7 +6,7 @@ import { invalid, RocketmqError, unwrap } from '../../../src/protocols/rocketmq/
 import { Fields, INT32_MAX, jsonResponse, parseInteger } from '../../../src/protocols/rocketmq/fields.ts';
 import type { Outgoing } from '../../../src/protocols/rocketmq/frame.ts';
 import { groupName, topicName, wireName } from '../../../src/protocols/rocketmq/names.ts';
-import { type Task, wait } from '../../messaging/task.ts';
+import type { Task } from '../../messaging/task.ts';
 import { deleteGroupLimits } from '../../requests/group-limits.ts';
 import { groupCall } from '../../requests/groups.ts';
 import { keepOffsets } from '../../requests/undo/offsets.ts';
@@ -121,7 +121,7 @@ export function* deleteGroup({ fields, caller }: Exchange): Task<Outgoing> {
     if (outcome instanceof RocketmqError && outcome.kind !== 'unknownGroup') throw outcome;
     for (const { queue } of (yield* session.call({ call: 'listQueues', name: group })).queues)
       yield* session.call({ call: 'deleteQueue', queue });
-    yield* wait<void>((resume) => deleteGroupLimits(context, group, () => resume()));
+    yield* deleteGroupLimits(context, group);
   }
   yield* writeConfig(caller, GROUP_DOCUMENTS, group, () => null);
   return {};
