@@ -6,7 +6,14 @@
 import type { Address, Context, Down } from '../../runtime/actor.ts';
 import { RequestMemory } from '../../src/model/budgets/request-memory.ts';
 import { fault } from '../../src/model/faults.ts';
+import type { RequestsOf } from '../../src/requests/call.ts';
 import { type AccessRequest, isAccessRequest } from '../../src/requests/calls/access.ts';
+import { backupCalls } from '../../src/requests/calls/backups.ts';
+import { groupCalls } from '../../src/requests/calls/groups.ts';
+import { mqttCalls } from '../../src/requests/calls/mqtt.ts';
+import { namedQueueCalls } from '../../src/requests/calls/named-queues.ts';
+import { queueCalls } from '../../src/requests/calls/queues.ts';
+import { schedulingCalls } from '../../src/requests/calls/scheduling.ts';
 import {
   type ControlRequest,
   type DestructiveCallName,
@@ -64,8 +71,18 @@ export type RequestsMessage = MetadataChange | Down | Continuation;
 type Forwarded = Exclude<ControlRequest, RequestOf<'fetch'>>;
 type Handled = Exclude<Forwarded['call'], DestructiveCallName | AccessRequest['call'] | 'authenticate' | 'throttle'>;
 
-/** The destructive calls have their steps in destruction/ instead. */
+/** One handler for all the calls of a subject. */
+const servedBy = <Calls extends object>(calls: Calls, handler: Handler<RequestsOf<NoInfer<Calls>>>) =>
+  Object.fromEntries(Object.keys(calls).map((name) => [name, handler])) as Record<keyof Calls, typeof handler>;
+
+/** A single call overrides its subject. The destructive calls have their steps in destruction/ instead. */
 const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
+  ...servedBy(backupCalls, backupCall),
+  ...servedBy(groupCalls, groupCallWithRocketmq),
+  ...servedBy(mqttCalls, mqttCall),
+  ...servedBy(namedQueueCalls, namedQueueCall),
+  ...servedBy(queueCalls, queueCall),
+  ...servedBy(schedulingCalls, schedulingCall),
   offsets,
   describeTopic,
   catalogLog,
@@ -89,66 +106,15 @@ const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   schedule: scheduleIntercepted,
   repeat: scheduleIntercepted,
   prepareMessage: scheduleIntercepted,
-  defineQueue: namedQueueCall,
-  queueDefinitions: namedQueueCall,
-  receive: namedQueueCall,
-  shareSession: namedQueueCall,
-  limitGroup: namedQueueCall,
   describeCluster,
   clusterTree,
   routes,
   connectors: connectorsCall,
   mirrorSource: mirrorSourceCall,
-  acquire: queueCall,
-  settle: queueCall,
-  cancelAcquire: queueCall,
-  releaseLeases: queueCall,
-  declareQueue: queueCall,
-  describeQueue: queueCall,
-  unparkQueue: queueCall,
-  peekQueue: queueCall,
-  browseQueue: queueCall,
-  findJobs: queueCall,
-  countJobs: queueCall,
-  addJobs: queueCall,
-  confirmJobs: queueCall,
-  awaitJobs: queueCall,
-  bind: queueCall,
-  unbind: queueCall,
-  enqueue: queueCall,
   listQueues: listQueuesCall,
-  queueCommand: queueCall,
   settings,
-  backup: backupCall,
-  readLog: backupCall,
-  restore: backupCall,
-  appendAt: backupCall,
-  reschedule: schedulingCall,
-  listScheduled: schedulingCall,
-  countScheduled: schedulingCall,
-  listRepeats: schedulingCall,
-  resolveMessage: schedulingCall,
-  claimChecks: schedulingCall,
-  mqttSessions: mqttCall,
-  mqttSession: mqttCall,
-  mqttRetained: mqttCall,
-  heartbeat: groupCallWithRocketmq,
-  joinGroup: groupCallWithRocketmq,
-  syncGroup: groupCallWithRocketmq,
-  keepAlive: groupCallWithRocketmq,
-  leaveGroup: groupCallWithRocketmq,
-  commit: groupCallWithRocketmq,
   commitOffsets: undoableGroupCall,
-  commitInTransaction: groupCallWithRocketmq,
-  committed: groupCallWithRocketmq,
-  groups: groupCallWithRocketmq,
-  alteredGroups: groupCallWithRocketmq,
-  describeGroup: groupCallWithRocketmq,
   inspectGroup: undoableGroupCall,
-  groupSettings: groupCallWithRocketmq,
-  alterGroup: groupCallWithRocketmq,
-  shareHeartbeat: groupCallWithRocketmq,
-  describeShareGroup: groupCallWithRocketmq,
   topics,
   producer,
   node,

@@ -3,7 +3,7 @@
 import type { PartitionId } from '../../model/ids.ts';
 import { MIB, PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { BACKUP_ID, type RestoredTopic, STANDINGS } from '../../model/operations/backup.ts';
-import { call, type RepliesOf, type RequestsOf } from '../call.ts';
+import { call, type RequestsOf } from '../call.ts';
 import { onCluster } from '../needs.ts';
 import { offset, topicId } from '../shapes/common.ts';
 import { withBytes } from '../shapes/direction.ts';
@@ -149,4 +149,3 @@ export const backupCalls = {
 };
 
 export type BackupsRequest = RequestsOf<typeof backupCalls>;
-export type BackupsReply = RepliesOf<typeof backupCalls>;

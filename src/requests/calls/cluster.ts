@@ -4,7 +4,7 @@ import { REPLICAS_MAX } from '../../model/metadata/cluster.ts';
 import type { OperatorCommand } from '../../model/metadata/cluster-commands.ts';
 import type { ReplicaReport } from '../../model/metadata/replicas.ts';
 import { type MoveThrottle, NO_THROTTLE } from '../../model/metadata/throttles.ts';
-import { call, destructiveCall, type RequestsOf, type Subject } from '../call.ts';
+import { call, destructiveCall, type Subject } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
 import { many, parts, topicId } from '../shapes/common.ts';
 import {
@@ -285,5 +285,3 @@ export const clusterCalls = {
     },
   }),
 };
-
-export type ClusterRequest = RequestsOf<typeof clusterCalls>;
