@@ -94,8 +94,8 @@ export class Fetches {
   }
 
   start(request: RequestOf<'fetch'>, done: Done): void {
-    const session = this.#session(request, done);
-    if (session === undefined) return;
+    const session = this.#session(request);
+    if (!(session instanceof OpenSession)) return void refuse(done, session);
     session.reservedBytes += request.add.length * FETCH_PARTITION_BYTES;
     if (request.close === true) {
       this.#close(session);
@@ -131,32 +131,21 @@ export class Fetches {
     for (const session of this.#sessions.values()) this.#close(session);
   }
 
-  /** Finds or creates the session. Rejects the request and returns undefined on failure. */
-  #session(request: RequestOf<'fetch'>, done: Done): OpenSession | undefined {
+  /** Finds or creates the session, and reserves the budget for what the request adds to it. */
+  #session(request: RequestOf<'fetch'>): OpenSession | Fault {
     const session = this.#sessions.get(request.session);
-    if (session === undefined && request.session !== 0) {
-      refuse(done, fault('INVALID_REQUEST', `session: there is no session ${request.session}`));
-      return undefined;
-    }
-    if ((session?.machine.size ?? 0) + request.add.length - request.drop.length > PARTITIONS_PER_REQUEST_MAX) {
-      refuse(
-        done,
-        fault('INVALID_REQUEST', `add: a session can hold at most ${PARTITIONS_PER_REQUEST_MAX} partitions`),
-      );
-      return undefined;
-    }
-    if (session !== undefined) return this.#reserveBudget(request, done) ? session : undefined;
-    if (this.#sessions.size >= FETCH_SESSIONS_MAX) {
-      refuse(done, fault('TOO_MANY_REQUESTS', `this connection has ${FETCH_SESSIONS_MAX} fetch sessions; close one`));
-      return undefined;
-    }
+    if (session === undefined && request.session !== 0)
+      return fault('INVALID_REQUEST', `session: there is no session ${request.session}`);
+    if ((session?.machine.size ?? 0) + request.add.length - request.drop.length > PARTITIONS_PER_REQUEST_MAX)
+      return fault('INVALID_REQUEST', `add: a session can hold at most ${PARTITIONS_PER_REQUEST_MAX} partitions`);
+    if (session !== undefined) return this.#reserveBudget(request) ?? session;
+    if (this.#sessions.size >= FETCH_SESSIONS_MAX)
+      return fault('TOO_MANY_REQUESTS', `this connection has ${FETCH_SESSIONS_MAX} fetch sessions; close one`);
     const { filter = '', rack } = request;
     const compiled = compileFilter(filter);
-    if (!compiled.ok) {
-      refuse(done, compiled.fault);
-      return undefined;
-    }
-    if (!this.#reserveBudget(request, done)) return undefined;
+    if (!compiled.ok) return compiled.fault;
+    const refusal = this.#reserveBudget(request);
+    if (refusal !== null) return refusal;
     const opened = new OpenSession(++this.#lastSession, this.#context);
     if (filter !== '') opened.filter = new FetchFilter(this.#context, filter, compiled.value.readsValue === true);
     opened.reservedBytes = filterBytes(filter);
@@ -166,12 +155,11 @@ export class Fetches {
     return opened;
   }
 
-  #reserveBudget({ add, session, filter = '' }: RequestOf<'fetch'>, done: Done): boolean {
+  #reserveBudget({ add, session, filter = '' }: RequestOf<'fetch'>): Fault | null {
     const { memory, allowance } = this.#context;
     const bytes = add.length * FETCH_PARTITION_BYTES + (session === 0 ? filterBytes(filter) : 0);
-    if (bytes === 0 || memory.take(bytes, allowance?.())) return true;
-    refuse(done, memory.refusal(`${add.length} more partitions in fetch sessions`));
-    return false;
+    if (bytes === 0 || memory.take(bytes, allowance?.())) return null;
+    return memory.refusal(`${add.length} more partitions in fetch sessions`);
   }
 
   /** Releases the budget reserved for duplicate, dropped or failed partitions. */

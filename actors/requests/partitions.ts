@@ -10,11 +10,10 @@ import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '..
 import { replicasOf } from '../../src/model/metadata/replicas.ts';
 import { topicVersion } from '../../src/model/metadata/versions.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
-import type { PartitionReport } from '../../src/requests/calls/topics.ts';
 import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
 import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
-import { gather } from '../messaging/gather.ts';
-import { runTask } from '../messaging/task.ts';
+import { gatherEach } from '../messaging/gather.ts';
+import { ask, runTask, type Task } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import { partitionAddress } from '../partition/contract.ts';
 import { leaderOfReadable, locateReadable } from './readable.ts';
@@ -29,6 +28,8 @@ import {
   redirection,
   refuse,
   respondTo,
+  type Serving,
+  together,
 } from './request-context.ts';
 import { addUnconsumed } from './unconsumed.ts';
 
@@ -56,33 +57,25 @@ function askEach<P extends TopicIdPartition, A extends Success, Fields extends o
   then: (parts: readonly Part<Fields>[]) => void,
   target: 'leader' | 'readable' | 'replica' = 'leader',
 ): void {
-  const settle = gather<Part<Fields>>(topicPartitions.length, then);
-  topicPartitions.forEach((topicPartition, index) => {
+  const start = (topicPartition: P, settle: (part: Part<Fields>) => void): void => {
     const { topic, partition } = topicPartition;
+    const fail = (fault: Fault): void => settle({ topic, partition, fault });
     const send = (where: Result<PartitionId>): void => {
-      if (!where.ok) {
-        settle(index, { topic, partition, fault: where.fault });
-        return;
-      }
+      if (!where.ok) return void fail(where.fault);
       const elsewhere = redirection(context, where.value);
       const isLocal = elsewhere !== null && target === 'replica' && hasReplica(context, where.value);
-      if (elsewhere !== null && !isLocal) {
-        settle(index, { topic, partition, fault: elsewhere });
-        return;
-      }
+      if (elsewhere !== null && !isLocal) return void fail(elsewhere);
       context.actor.ask<PartitionRequest, A>(
         isLocal ? partitionAddress(context.node, where.value) : leaderOfReadable(context, topicPartition, where.value),
         make(topicPartition),
-        (response) => {
-          if (response.type === 'refused') settle(index, { topic, partition, fault: response.fault });
-          else settle(index, { topic, partition, ...extract(response) });
-        },
+        (reply) => (reply.type === 'refused' ? fail(reply.fault) : settle({ topic, partition, ...extract(reply) })),
         context.monotonic() + RESPONSE_MS_MAX,
       );
     };
     if (target === 'readable') locateReadable(context, topicPartition, send);
     else context.topics.locate(topicPartition, send);
-  });
+  };
+  gatherEach(topicPartitions, start, then);
 }
 
 const hasReplica = ({ metadata, node }: RequestContext, partition: PartitionId): boolean =>
@@ -150,51 +143,37 @@ export const catalogLog = handlerOf(function* (context) {
   return ok({ call: 'catalogLog', end: log.value.end, appended: log.value.appended, at: id(context.now()) });
 });
 
-export function describeTopic(
-  context: RequestContext,
-  { name, unconsumed }: RequestOf<'describeTopic'>,
-  then: Done,
-): void {
-  const done: Done = (reply, holds) =>
-    unconsumed && reply?.call === 'describeTopic'
+export function describeTopic(context: RequestContext, request: RequestOf<'describeTopic'>, then: Done): void {
+  const finish: Done = (reply, holds) =>
+    request.unconsumed && reply?.call === 'describeTopic'
       ? runTask(addUnconsumed(context, reply), respondTo(then))
       : then(reply, holds);
-  context.topics.byName(name, false, (topic) =>
-    topic.ok ? describePartitions(context, topic.value, done) : refuse(done, topic.fault),
-  );
-}
-
-function describePartitions(context: RequestContext, topic: Topic, then: Done): void {
-  const done = chargeInFlight(context, topic.partitions.length, then);
-  if (done === null) return;
-  const { metadata, redirects } = context;
-  const placement = topic.partitions.flatMap((id) => replicasOf(metadata.cluster, id) ?? []);
-  const version = supports(metadata.cluster, 'conditions') && { version: topicVersion(topic) };
-  const settle = gather<ReplyOf<'describeTopic'>['partitions'][number]>(topic.partitions.length, (partitions) =>
-    done({ call: 'describeTopic', topic, partitions, ...version, ...(metadata.clustered && { placement }) }, NO_HOLDS),
-  );
-  topic.partitions.forEach((id, index) => {
-    const partition = index as PartitionIndex;
-    // For a client that does its own routing, the response covers this node's replicas.
-    if (redirects && metadata.cluster.placementOf(id)?.assigned.includes(context.node) === false) {
-      settle(index, { partition, fault: metadata.notLeader(id) });
-      return;
-    }
-    context.actor.ask<PartitionRequest, Described>(
-      redirects ? partitionAddress(context.node, id) : context.topics.addressOf(id),
-      { type: 'describe' },
-      (response) => {
-        settle(
-          index,
-          response.type === 'described' ? reportOf(partition, id, response) : { partition, fault: response.fault },
-        );
-      },
-      context.monotonic() + RESPONSE_MS_MAX,
-    );
+  context.topics.byName(request.name, false, (topic) => {
+    if (!topic.ok) return refuse(then, topic.fault);
+    const done = chargeInFlight(context, topic.value.partitions.length, finish);
+    if (done !== null) runTask(describePartitions(context, topic.value), respondTo(done));
   });
 }
 
-function reportOf(partition: PartitionIndex, id: PartitionId, described: Described): PartitionReport {
-  const { begin, end, durable, appended, sizeBytes, segments, damaged } = described;
-  return { partition, id, begin, end, durable, appended, bytes: sizeBytes, segments, damaged };
+function* describePartitions(context: RequestContext, topic: Topic): Serving {
+  const { cluster, clustered } = context.metadata;
+  const placement = topic.partitions.flatMap((log) => replicasOf(cluster, log) ?? []);
+  const version = supports(cluster, 'conditions') && { version: topicVersion(topic) };
+  const partitions = yield* together(topic.partitions.map((log, index) => reportOf(context, log, id(index))));
+  return ok({ call: 'describeTopic', topic, partitions, ...version, ...(clustered && { placement }) });
+}
+
+function* reportOf(
+  { actor, metadata, redirects, node, topics, monotonic }: RequestContext,
+  log: PartitionId,
+  partition: PartitionIndex,
+): Task<ReplyOf<'describeTopic'>['partitions'][number]> {
+  // For a client that does its own routing, the response covers this node's replicas.
+  if (redirects && metadata.cluster.placementOf(log)?.assigned.includes(node) === false)
+    return { partition, fault: metadata.notLeader(log) };
+  const to = redirects ? partitionAddress(node, log) : topics.addressOf(log);
+  const reply = yield* ask<PartitionRequest, Described>(actor, to, { type: 'describe' }, monotonic() + RESPONSE_MS_MAX);
+  if (reply.type === 'refused') return { partition, fault: reply.fault };
+  const { begin, end, durable, appended, sizeBytes, segments, damaged } = reply;
+  return { partition, id: log, begin, end, durable, appended, bytes: sizeBytes, segments, damaged };
 }

@@ -9,8 +9,7 @@ import type { PackedPartition } from '../../src/core/transaction/record.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
 import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
-import type { ReplyOf, RequestOf } from '../../src/requests/request.ts';
-import type { TopicIdPartition } from '../../src/requests/topic-id-partition.ts';
+import type { RequestOf } from '../../src/requests/request.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import {
@@ -21,6 +20,7 @@ import {
   transactionsAddress,
 } from '../transactions/contract.ts';
 import {
+  allOk,
   allowanceOf,
   type Done,
   gatherWhole,
@@ -107,37 +107,22 @@ export function joinTransaction(context: RequestContext, request: RequestOf<'joi
   const { openedAt } = context;
   const locate = context.topics.locate.bind(context.topics);
   gatherEach(places, locate, (found) => {
-    const lost = found.some((where) => !where.ok);
-    const packed = places.flatMap(({ topic, partition }, index): PackedPartition[] => {
-      const where = found[index];
-      return where?.ok === true ? [[where.value, topic, partition]] : [];
-    });
-    if (lost)
-      return respondToJoin(
-        places,
-        found,
-        () => fault('TRANSACTION_ABORTABLE', 'another partition does not exist'),
-        done,
-      );
+    const respond = (faultOf: (partition: PartitionId) => Fault | null): void => {
+      const parts = places.map(({ topic, partition }, index) => {
+        const where = found[index] as Result<PartitionId>;
+        const wrong = where.ok ? faultOf(where.value) : where.fault;
+        return wrong === null ? { topic, partition } : { topic, partition, fault: wrong };
+      });
+      done({ call: 'joinTransaction', parts }, NO_HOLDS);
+    };
+    const logs = allOk(found);
+    if (!logs.ok) return respond(() => fault('TRANSACTION_ABORTABLE', 'another partition does not exist'));
+    const packed = places.map(
+      ({ topic, partition }, index): PackedPartition => [logs.value[index] as PartitionId, topic, partition],
+    );
     askOwner(context, { ...asked, call: 'join', places: packed, openedAt }, done, (joined) => {
       const missing = new Set(joined.all ? [] : joined.missing);
-      const wrong = (partition: PartitionId): Fault | null =>
-        missing.has(partition) ? fault('TRANSACTION_ABORTABLE', 'not part of the transaction') : null;
-      respondToJoin(places, found, wrong, done);
+      respond((log) => (missing.has(log) ? fault('TRANSACTION_ABORTABLE', 'not part of the transaction') : null));
     });
   });
-}
-
-function respondToJoin(
-  topicPartitions: readonly TopicIdPartition[],
-  found: readonly Result<PartitionId>[],
-  faultOf: (partition: PartitionId) => Fault | null,
-  done: Done,
-): void {
-  const parts = topicPartitions.map(({ topic, partition }, index): ReplyOf<'joinTransaction'>['parts'][number] => {
-    const where = found[index];
-    const wrong = where?.ok === true ? faultOf(where.value) : (where?.fault ?? null);
-    return wrong === null ? { topic, partition } : { topic, partition, fault: wrong };
-  });
-  done({ call: 'joinTransaction', parts }, NO_HOLDS);
 }

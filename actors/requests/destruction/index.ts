@@ -1,7 +1,6 @@
 /** The steps of every destructive call. */
 import type { DestructiveCallName, RequestOf } from '../../../src/requests/request.ts';
-import { runTask } from '../../messaging/task.ts';
-import { type Done, type RequestContext, respondTo } from '../request-context.ts';
+import { handlerOf } from '../request-context.ts';
 import { ADMINISTRATION } from './administration.ts';
 import { GROUPS } from './groups.ts';
 import { PROTOCOLS } from './protocols.ts';
@@ -17,7 +16,6 @@ const DESTRUCTIONS: { readonly [Call in DestructiveCallName]: Destruction<Call> 
   ...TOPICS,
 };
 
-export function destructiveCall(context: RequestContext, request: RequestOf<DestructiveCallName>, done: Done): void {
-  const steps = DESTRUCTIONS[request.call] as Destruction<DestructiveCallName>;
-  runTask(destroy(context, request, steps), respondTo(done));
-}
+export const destructiveCall = handlerOf((context, request: RequestOf<DestructiveCallName>) =>
+  destroy(context, request, DESTRUCTIONS[request.call] as Destruction<DestructiveCallName>),
+);
