@@ -5,11 +5,11 @@ import { componentsOf, groupOfPlugin } from '../model/components/components.ts';
 import { namesOfConnector } from '../model/components/connectors.ts';
 import { actorTopicsOf } from '../model/components/keyed-actors.ts';
 import { pluginOfGroup } from '../model/components/plugins.ts';
-import { id, type TopicId } from '../model/ids.ts';
-import type { Standing } from '../model/operations/backup.ts';
+import { id } from '../model/ids.ts';
 import { consumerText } from '../model/operations/impact-text.ts';
 import { groupOfState, type RestoredOffsets } from '../model/operations/restored-topics.ts';
 import type { Topic } from '../model/topics/topic.ts';
+import type { ConsumerPlan } from './consumer-plan.ts';
 import type { Consumer } from './repeats.ts';
 import { call } from './run.ts';
 import { offsetsOf, type Restore, refusal } from './selective.ts';
@@ -23,13 +23,6 @@ export interface Rewind {
   readonly outdated: readonly string[];
   readonly repeated: number;
   readonly notes: readonly string[];
-}
-
-interface Topics {
-  readonly filled: ReadonlyMap<TopicId, Topic>;
-  standingOf(topic: Topic): Standing;
-  checkVisible(topic: Topic): void;
-  stayingFor(topic: Topic | undefined): Topic | undefined;
 }
 
 /** The changes of actors in this topic were meant for the state of their time, so a restore neither needs nor repeats them. */
@@ -50,7 +43,7 @@ export function rewoundGroups({ backup, choice }: Restore, topics: readonly Topi
 }
 
 /** @throws CallboardError if the component has read a topic that another one has replaced. */
-export async function planRewind(restore: Restore, group: string, topics: Topics): Promise<Rewind> {
+export async function planRewind(restore: Restore, group: string, topics: ConsumerPlan): Promise<Rewind> {
   const { backup, cluster, run } = restore;
   const { kind, name } = componentsOf(backup.documents).declaredFor(group) ?? {
     kind: 'plugin' as const,

@@ -126,6 +126,9 @@ const ALTER_TOPIC_OPTIONS = destructiveOptions('partitions settings ifVersion', 
   ...TOPIC_RULES,
   guarded: ['settings', 'dryRun', 'ifVersion'],
 });
+const DRAIN_OPTIONS = callOptions('cancel', { guarded: ['cancel'] });
+const REMOVE_NODE_OPTIONS = destructiveOptions('replaceWith', { guarded: ['dryRun'] });
+const REBALANCE_OPTIONS = callOptions('dryRun', { guarded: ['dryRun'] });
 const SET_ASIDE_OPTIONS = callOptions('topic partition dryRun', { strict: true });
 
 /** Manages topics, groups, queues and the cluster. `client.admin()` returns it. */
@@ -247,16 +250,10 @@ export class Admin {
 
   /** Returns the group's members, their assignments and each partition's lag. */
   async describeGroup(group: string, options: CallOptions = {}): Promise<GroupDescription> {
-    const {
-      call: _,
-      members,
-      partitions,
-      ...rest
-    } = await this.#call('describeGroup', { call: 'describeGroup', group }, options);
-    const names = await this.#namesOf(
-      members.flatMap((member) => [...member.owned, ...member.target]),
-      options,
-    );
+    const request = { call: 'describeGroup', group } as const;
+    const { call: _, members, partitions, ...rest } = await this.#call('describeGroup', request, options);
+    const hasAssignments = members.some(({ owned, target }) => owned.length + target.length > 0);
+    const names = new Map(hasAssignments ? (await this.listTopics(options)).map(({ id, name }) => [id, name]) : []);
     for (const part of partitions) names.set(part.topic, part.topicName);
     return {
       ...rest,
@@ -286,17 +283,10 @@ export class Admin {
       to: typeof to === 'object' && 'offset' in to ? { offset: wireOffset(to.offset) } : wirePosition(to),
     }));
     const reply = await operate(this.#connection, { call: 'resetGroup', group, places, dryRun }, options, true);
+    const unchanged = { from: -1, to: -1, dropped: 0, repeated: 0 };
     return reply.parts.map((part) =>
       'fault' in part
-        ? {
-            topic,
-            partition: part.partition,
-            from: -1,
-            to: -1,
-            dropped: 0,
-            repeated: 0,
-            error: CallboardError.from(part.fault),
-          }
+        ? { topic, partition: part.partition, ...unchanged, error: CallboardError.from(part.fault) }
         : { ...part, topic, dropped: part.dropped ?? 0, repeated: part.repeated ?? 0 },
     );
   }
@@ -459,12 +449,7 @@ export class Admin {
 
   /** Moves leaderships off a node, and its replicas if other nodes can take them. `cancel` makes it active again. */
   async drainNode(node: number, options: { readonly cancel?: boolean } & CallOptions = {}): Promise<void> {
-    checkOptions(
-      this.#connection.reporter,
-      'admin.drainNode()',
-      options,
-      callOptions('cancel', { guarded: ['cancel'] }),
-    );
+    checkOptions(this.#connection.reporter, 'admin.drainNode()', options, DRAIN_OPTIONS);
     const { cancel = false, ...call } = options;
     await this.#change({ kind: 'drain', node: node as NodeId, cancel }, call);
   }
@@ -474,12 +459,7 @@ export class Admin {
     node: number,
     options: { readonly replaceWith?: number | undefined } & DestructiveOptions = {},
   ): Promise<readonly MoveStatus[]> {
-    checkOptions(
-      this.#connection.reporter,
-      'admin.removeNode()',
-      options,
-      destructiveOptions('replaceWith', { guarded: ['dryRun'] }),
-    );
+    checkOptions(this.#connection.reporter, 'admin.removeNode()', options, REMOVE_NODE_OPTIONS);
     const replacement = options.replaceWith !== undefined && { replaceWith: options.replaceWith as NodeId };
     const change = { kind: 'removeNode', node: node as NodeId, ...replacement } as const;
     return (await operate(this.#connection, { call: 'changeCluster', change }, options)).moves;
@@ -487,12 +467,7 @@ export class Admin {
 
   /** Spreads replicas and leaders evenly, and returns the planned moves. `dryRun` starts none of them. */
   async rebalance(options: { readonly dryRun?: boolean } & CallOptions = {}): Promise<readonly MoveStatus[]> {
-    checkOptions(
-      this.#connection.reporter,
-      'admin.rebalance()',
-      options,
-      callOptions('dryRun', { guarded: ['dryRun'] }),
-    );
+    checkOptions(this.#connection.reporter, 'admin.rebalance()', options, REBALANCE_OPTIONS);
     const { dryRun = false, ...call } = options;
     return this.#change({ kind: 'rebalance', dryRun }, call);
   }
@@ -533,17 +508,6 @@ export class Admin {
       'UNKNOWN_PARTITION',
       `topic ${topic} has ${partitions.length} partitions; partition ${index} does not exist`,
     );
-  }
-
-  /** Fetches the map from topic id to name, unless there are no partitions to name. */
-  async #namesOf(
-    places: readonly GroupPartitions[],
-    options: CallOptions,
-  ): Promise<Map<TopicIdPartition['topic'], string>> {
-    const names = new Map<TopicIdPartition['topic'], string>();
-    if (places.length === 0) return names;
-    for (const topic of await this.listTopics(options)) names.set(topic.id, topic.name);
-    return names;
   }
 
   /** Checks the options of a method that has only those of any call, and sends its request. */

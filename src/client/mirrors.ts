@@ -24,6 +24,7 @@ const isUnlimited = (
 /** These are repeated after a failover. */
 const REPEATABLE: readonly MirrorAction[] = ['list', 'status', 'verify', 'promote', 'pause', 'resume'];
 const RETRY_MS = 200;
+const REVERSE_NAMES = [...SPEC_NAMES, 'discard', 'skipSchemas'];
 
 /** Each method's `timeoutMs` limits the whole command. A promotion that has not begun by then does not happen. */
 export class MirrorAdmin {
@@ -51,18 +52,13 @@ export class MirrorAdmin {
 
   /** Makes this cluster follow the topics that `from` has promoted from it. Records that only it has are set aside. */
   reverse(name: string, options: Omit<MirrorOptions['reverse'], 'dryRun'> & MirrorCallOptions) {
-    return this.#run('reverse', name, options, [...SPEC_NAMES, 'discard', 'skipSchemas']);
+    return this.#run('reverse', name, options, REVERSE_NAMES);
   }
 
   /** The dry run of {@link reverse}. There is no mirror yet, so it has no status. */
   async previewReverse(name: string, options: Omit<MirrorOptions['reverse'], 'dryRun'> & MirrorCallOptions) {
     const given = { ...options, dryRun: true };
-    return (await this.#run('reverse', name, given, [
-      ...SPEC_NAMES,
-      'discard',
-      'skipSchemas',
-      'dryRun',
-    ])) as MirrorPreview;
+    return (await this.#run('reverse', name, given, [...REVERSE_NAMES, 'dryRun'])) as MirrorPreview;
   }
 
   /** Replaces the given members of the mirror's definition. */

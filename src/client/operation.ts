@@ -52,12 +52,9 @@ export class Operation {
 
   /** One request for each part of a queue. All are checked first, so that a refusal changes none. */
   async callEach<R extends Request>(requests: readonly R[]): Promise<ReplyOf<R['call']>[]> {
-    if (!this.isDryRun && requests.length > 1) {
-      const check = new Operation(this.#connection, { ...this.#options, dryRun: true }, false);
-      await check.callEach(requests);
-      return Promise.all(requests.map((request) => this.call(request, undefined, true)));
-    }
-    return Promise.all(requests.map((request) => this.call(request)));
+    const isChecked = !this.isDryRun && requests.length > 1;
+    if (isChecked) await new Operation(this.#connection, { ...this.#options, dryRun: true }, false).callEach(requests);
+    return Promise.all(requests.map((request) => this.call(request, undefined, isChecked)));
   }
 
   /** Notes where the selection of a dry run has ended. */

@@ -1,5 +1,6 @@
 /** Creates, inspects and changes queues. Counts and operations cover all partitions of a queue. */
 
+import { groupBy } from '../../base/collections.ts';
 import type { TopicId } from '../../model/ids.ts';
 import type { Impact } from '../../model/operations/impact.ts';
 import { resultsTopicOf } from '../../model/queues/job.ts';
@@ -166,14 +167,9 @@ export class QueueAdmin {
     if (definitions.length === 0) return [];
     const { queues } = await this.#connection.call({ call: 'listQueues' }, options);
     const nameOf = await this.#topicNames(queues, options);
+    const parts = groupBy(queues, ({ queue }) => queue.name);
     return definitions
-      .map((definition) =>
-        describe(
-          definition,
-          queues.filter(({ queue }) => queue.name === definition.name),
-          nameOf,
-        ),
-      )
+      .map((definition) => describe(definition, parts.get(definition.name) ?? [], nameOf))
       .sort((one, other) => (one.name < other.name ? -1 : 1));
   }
 
