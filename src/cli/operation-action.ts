@@ -4,7 +4,7 @@ import type { Client } from '../client/client.ts';
 import { conditionOf, type VersionOption } from '../client/network/call.ts';
 import type { DestructiveOptions } from '../client/operation.ts';
 import { type Impact, NO_IMPACT } from '../model/operations/impact.ts';
-import { type RequestLimits, withTimedClient, withTimeout } from './client.ts';
+import { withTimedClient, withTimeout } from './client.ts';
 import type { CommandContext } from './command.ts';
 import { type DryRunOption, type Outcome, printOutcome, withDryRun } from './impact.ts';
 
@@ -16,27 +16,6 @@ export type OperationWork = (
 ) => Promise<Omit<Outcome, 'impact'> & Partial<Outcome>>;
 
 export const IF_VERSION = ['--if-version <version>', 'refuse if the version is no longer this one'] as const;
-
-/** Runs the work and prints its outcome. */
-async function runOperation(
-  context: CommandContext,
-  self: Command,
-  client: Client,
-  limits: RequestLimits,
-  work: OperationWork,
-): Promise<void> {
-  let impact = NO_IMPACT;
-  const onImpact = (reported: Impact): void => {
-    impact = reported;
-  };
-  const options = self.opts<DryRunOption & VersionOption>();
-  const outcome = await work(
-    client,
-    { ...limits, dryRun: options.dryRun, ...conditionOf(options), onImpact },
-    () => impact,
-  );
-  printOutcome(context, self, { impact, ...outcome });
-}
 
 /**
  * @param prepare takes the command's arguments and options. It runs before connecting, so usage errors come first. It
@@ -50,7 +29,16 @@ export function operationAction<Arguments extends unknown[]>(
   return withTimeout(withDryRun(self)).action(async (...given) => {
     const works = [await prepare(...(given as Arguments))].flat();
     await withTimedClient(self, context, async (client, limits) => {
-      for (const work of works) await runOperation(context, self, client, limits, work);
+      const options = self.opts<DryRunOption & VersionOption>();
+      for (const work of works) {
+        let impact = NO_IMPACT;
+        const onImpact = (reported: Impact): void => {
+          impact = reported;
+        };
+        const run = { ...limits, dryRun: options.dryRun, ...conditionOf(options), onImpact };
+        const outcome = await work(client, run, () => impact);
+        printOutcome(context, self, { impact, ...outcome });
+      }
     });
   });
 }

@@ -189,21 +189,15 @@ const granting =
         if (!GRANTS.some((one) => one === access))
           throw usage(`access must be ${GRANTS.join(' or ')}; it is "${access}"`);
         const { dryRun } = self.opts();
+        const path = `${pathOf(name)}/grants`;
         if (dryRun && !isGrant) {
           const query = { access, topic, dryRun };
-          const { impact } = await callAdmin<{ impact: Impact }>(
-            self,
-            context,
-            'DELETE',
-            `${pathOf(name)}/grants`,
-            query,
-          );
+          const { impact } = await callAdmin<{ impact: Impact }>(self, context, 'DELETE', path, query);
           const planned = `Would revoke ${access} on ${topic} for ${name}.${access === 'produce' ? '' : KEPT_BACKLOGS}`;
           return printOutcome(context, self, { result: { name, access, topic }, done: '', planned, impact });
         }
         const covers = isGrant ? await affected(self, context, name, topic) : [];
-        if (!dryRun)
-          await callAdmin(self, context, isGrant ? 'POST' : 'DELETE', `${pathOf(name)}/grants`, { access, topic });
+        if (!dryRun) await callAdmin(self, context, isGrant ? 'POST' : 'DELETE', path, { access, topic });
         const outcome = `${isGrant ? 'Granted' : 'Revoked'} ${access} on ${topic} for ${name}.${isGrant || access === 'produce' ? '' : KEPT_BACKLOGS}`;
         printResult(
           context,

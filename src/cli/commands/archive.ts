@@ -23,6 +23,9 @@ interface Archived {
   readonly consumedBy: readonly string[];
 }
 
+type Found = { items: Archived[]; cursor: string | null };
+type Restored = { restored: number; cursor: string | null; impact: Impact };
+
 const PAGE_MESSAGES = 500;
 const EXCERPT_CHARS = 48;
 
@@ -57,13 +60,7 @@ async function search(self: Command, context: CommandContext, filter: object, co
   let cursor: string | null | undefined;
   while (cursor !== null && found.length < count) {
     const limit = Math.min(PAGE_MESSAGES, count - found.length);
-    const page: { items: Archived[]; cursor: string | null } = await callAdmin(
-      self,
-      context,
-      'GET',
-      pathOf(self, 'messages'),
-      { ...filter, cursor, limit },
-    );
+    const page: Found = await callAdmin(self, context, 'GET', pathOf(self, 'messages'), { ...filter, cursor, limit });
     found.push(...page.items);
     cursor = page.cursor;
   }
@@ -136,13 +133,8 @@ function restore(context: CommandContext): Command {
       if (into === topic) filter.to = Math.min(Number(filter.to ?? Date.now()), Date.now());
       let [restored, impact] = [0, NO_IMPACT];
       for (let cursor: string | null | undefined; cursor !== null; ) {
-        const page: { restored: number; cursor: string | null; impact: Impact } = await callAdmin(
-          self,
-          context,
-          'POST',
-          pathOf(self, 'restore'),
-          { ...filter, into, dryRun, cursor, limit: PAGE_MESSAGES },
-        );
+        const body: object = { ...filter, into, dryRun, cursor, limit: PAGE_MESSAGES };
+        const page = await callAdmin<Restored>(self, context, 'POST', pathOf(self, 'restore'), body);
         restored += page.restored;
         impact = sumOfImpacts([impact, page.impact]);
         cursor = page.cursor;

@@ -21,15 +21,10 @@ export function auditCommand(context: CommandContext): Command {
 
   /** Works with a node of 0.6.0 too. The result has only one node's entries if the admin API cannot be used. */
   async function read(limit: number): Promise<Listing> {
-    const [own, { node, nodes }] = await withTimedClient(
-      self,
-      context,
-      async (client, limits) =>
-        [
-          await client.call({ call: 'auditLog', limit }, limits),
-          await client.call({ call: 'describeCluster' }, limits),
-        ] as const,
-    );
+    const { own, node, nodes } = await withTimedClient(self, context, async (client, limits) => ({
+      own: await client.call({ call: 'auditLog', limit }, limits),
+      ...(await client.call({ call: 'describeCluster' }, limits)),
+    }));
     try {
       if (nodes.length <= 1) return { ...own, entries: own.entries.map((entry) => ({ ...entry, node })) };
       const all = await callAdmin<{ items: AuditEntry[] }>(self, context, 'GET', '/audit', { limit });

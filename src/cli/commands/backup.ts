@@ -16,7 +16,7 @@ import { printable } from '../../base/printable.ts';
 import { quoteShort } from '../../base/text.ts';
 import { CallboardError } from '../../client/index.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
-import { hasGivenTimeout, withClient } from '../client.ts';
+import { CONNECT_MS_MAX, hasGivenTimeout, withClient } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { readSecret } from '../credentials.ts';
 import { indented } from '../dependents.ts';
@@ -25,7 +25,6 @@ import { printOutcome, withDryRun } from '../impact.ts';
 import { bar, counted, Progress, table } from '../output.ts';
 import { parseCount, parseDuration } from '../parse.ts';
 
-const CONNECT_MS = 5_000;
 /** Interval between progress lines if standard error is not a terminal. */
 const REPORT_MS = 5_000;
 const TARGET = 'a folder, s3://bucket/prefix or webhdfs://host:port[,host:port]/path';
@@ -114,7 +113,7 @@ async function usingCluster<T>(
 ): Promise<T> {
   const timeoutMs = parseDuration(self.opts().timeout);
   try {
-    return await withClient(self, context, Math.min(timeoutMs, CONNECT_MS), (client) =>
+    return await withClient(self, context, Math.min(timeoutMs, CONNECT_MS_MAX), (client) =>
       work({ ...run, client, timeoutMs, awaitsTransfers: !hasGivenTimeout(self) }),
     );
   } catch (error) {
@@ -242,13 +241,8 @@ function verify(context: CommandContext): Command {
         return found;
       });
       const states = results.map(({ state }) => state);
-      context.setExitCode(
-        states.includes('damaged') || states.includes('archived')
-          ? EXIT.damaged
-          : states.includes('intact')
-            ? EXIT.ok
-            : EXIT.failed,
-      );
+      if (states.includes('damaged') || states.includes('archived')) context.setExitCode(EXIT.damaged);
+      else if (!states.includes('intact')) context.setExitCode(EXIT.failed);
       printResult(context, self, results, () =>
         results.map(({ id, state, problem }) => `Backup ${id} is ${state}${problem ? `: ${problem}` : ''}.`).join('\n'),
       );

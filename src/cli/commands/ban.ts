@@ -36,29 +36,23 @@ export function banCommand(context: CommandContext): Command {
       return [ban, `Banned ${ban.name}.${await stoppedObjects()}`];
     };
   });
-  const remove: Command = operationAction(
-    context,
-    targetCommand('remove', 'Lift a ban.'),
-    () => async (client, run) => {
-      const ban = banOf(remove);
-      const what = `the ban on ${ban.name}.`;
-      await client.access().unban(ban, run);
-      return { result: ban, done: `Lifted ${what}`, planned: `Would lift ${what}` };
-    },
-  );
-  const list = clientAction(
-    context,
-    command('list', 'List the bans.', ['callboard ban list']),
-    () => async (client, limits) => {
-      const bans = await client.access().bans(limits);
-      const rows = bans.map(({ type, name, until }) => ({
-        type,
-        name,
-        until: new Date(until ?? Number.NaN).toJSON() ?? 'permanent',
-      }));
-      return [bans, table(rows) || 'No bans.'];
-    },
-  );
+  const lifting = targetCommand('remove', 'Lift a ban.');
+  const remove = operationAction(context, lifting, () => async (client, run) => {
+    const ban = banOf(lifting);
+    const what = `the ban on ${ban.name}.`;
+    await client.access().unban(ban, run);
+    return { result: ban, done: `Lifted ${what}`, planned: `Would lift ${what}` };
+  });
+  const listing = command('list', 'List the bans.', ['callboard ban list']);
+  const list = clientAction(context, listing, () => async (client, limits) => {
+    const bans = await client.access().bans(limits);
+    const rows = bans.map(({ type, name, until }) => ({
+      type,
+      name,
+      until: new Date(until ?? Number.NaN).toJSON() ?? 'permanent',
+    }));
+    return [bans, table(rows) || 'No bans.'];
+  });
   return command('ban', 'Ban addresses or users.', ['callboard ban add 192.0.2.0/24 --for 1h'])
     .addCommand(add)
     .addCommand(remove)

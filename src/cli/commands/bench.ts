@@ -47,17 +47,8 @@ export function benchCommand(context: CommandContext): Command {
   return withTimeout(withTopicOptions(self)).action((options: BenchOptions) => bench(context, self, options));
 }
 
-function workloadOf({
-  size,
-  rate,
-  duration,
-  warmup,
-  inFlight,
-  lingerMs,
-  acks,
-  consume,
-  timeout,
-}: BenchOptions): Workload {
+function workloadOf(options: BenchOptions): Workload {
+  const { size, rate, duration, warmup, inFlight, lingerMs, acks, consume, timeout } = options;
   const sizeBytes = parseQuantity(size, BYTE_UNITS);
   if (sizeBytes === undefined || sizeBytes < DUE_TIME_BYTES || sizeBytes > SIZE_BYTES_MAX)
     throw usage(

@@ -7,7 +7,7 @@ import { keyOf } from '../../client/business/directory.ts';
 import { abortable } from '../../client/wait.ts';
 import type { Impact } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
-import { withClient } from '../client.ts';
+import { CONNECT_MS_MAX, withClient } from '../client.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { credentialsOf } from '../credentials.ts';
 import { indented } from '../dependents.ts';
@@ -15,7 +15,6 @@ import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parseServers } from '../parse.ts';
 
-const CONNECT_MS = 5_000;
 const MOVE_EXAMPLE = 'callboard business move orders --to east-1:7625,east-2:7625';
 
 export function businessCommand(context: CommandContext): Command {
@@ -50,11 +49,11 @@ function withAction(
   change: (id: BusinessId) => Promise<Impact | undefined>,
 ): Command {
   return self.argument('<id>', 'the business id').action(async (name: string) => {
-    const [impact, locations] = await withClient(self, context, CONNECT_MS, (client) => {
+    const [impact, locations] = await withClient(self, context, CONNECT_MS_MAX, (client) => {
       const id = new BusinessId(client, name, {
         connectOptions: () => ({
           ...credentialsOf(self, context.console),
-          connectTimeoutMs: CONNECT_MS,
+          connectTimeoutMs: CONNECT_MS_MAX,
           signal: context.signal,
         }),
       });

@@ -59,12 +59,9 @@ function set(context: CommandContext): Command {
     .usage('[options] KEY VALUE | KEY=VALUE...');
   return withTimeout(withDryRun(self)).action((words: string[]) => {
     const isPair = words.length === 2 && !words[0]?.includes('=');
-    const changes = (isPair ? [words.join('=')] : words).map((word) => parsePair(word, 'setting'));
-    return alter(
-      self,
-      context,
-      changes.map(([key, value]) => ({ key, value })),
-    );
+    const pairs = (isPair ? [words.join('=')] : words).map((word) => parsePair(word, 'setting'));
+    const changes = pairs.map(([key, value]) => ({ key, value }));
+    return alter(self, context, changes);
   });
 }
 
@@ -72,13 +69,8 @@ function unset(context: CommandContext): Command {
   const self = command('unset', 'Return live settings to the values that each node started with.', [
     'callboard config unset log.level',
   ]).argument('<keys...>');
-  return withTimeout(withDryRun(self)).action((keys: string[]) =>
-    alter(
-      self,
-      context,
-      keys.map((key) => ({ key, value: null })),
-    ),
-  );
+  const removal = (key: string): SettingChange => ({ key, value: null });
+  return withTimeout(withDryRun(self)).action((keys: string[]) => alter(self, context, keys.map(removal)));
 }
 
 const jsonOf = ({ key, json, from, applies }: SettingValue) => ({ key, value: JSON.parse(json), from, applies });
@@ -111,16 +103,10 @@ async function alter(self: Command, context: CommandContext, changes: readonly S
     );
     const impact = mayDrop ? reply.impact : undefined;
     if (dryRun) {
-      const planned = changes.map(({ key, value }) =>
-        value === null ? `Would unset ${key}.` : `Would set ${key} to ${value}.`,
-      );
-      printOutcome(context, self, {
-        result: { changes },
-        done: '',
-        planned: planned.map(printable).join('\n'),
-        impact: reply.impact,
-      });
-      return;
+      const planned = changes
+        .map(({ key, value }) => printable(value === null ? `Would unset ${key}.` : `Would set ${key} to ${value}.`))
+        .join('\n');
+      return printOutcome(context, self, { result: { changes }, done: '', planned, impact: reply.impact });
     }
     const { settings } = await client.call({ call: 'settings' }, limits);
     const changed = settings.filter(({ key }) => changes.some((change) => change.key === key));

@@ -2,7 +2,7 @@
 
 import { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
-import type { Admin, DeadLetter, DeadLetterSelection, DestructiveOptions, Impact } from '../../client/index.ts';
+import type { Admin, DeadLetter, DeadLetterSelection } from '../../client/index.ts';
 import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/queues/named-queue.ts';
 import type { RequestLimits } from '../client.ts';
 import { type CommandContext, subcommand } from '../command.ts';
@@ -21,6 +21,8 @@ interface SelectOptions {
 
 const SEARCH = ['--search <text>', 'only those with this text in the key, value or error'] as const;
 const CAUSE = ['--cause <text>', 'only those of this cause, from "dlq causes"'] as const;
+
+const RESOLUTIONS = { redrive: { key: 'redriven', past: 'Redrove' }, delete: { key: 'deleted', past: 'Deleted' } };
 
 const onQueue = (name: string, summary: string, examples: string[]): Command =>
   subcommand('dlq', name, summary, examples).argument('<name>', 'a queue or consumer group');
@@ -44,19 +46,14 @@ export function dlqCommand(context: CommandContext): Command {
   )
     .option('--to <topic>', 'move them to this topic instead of NAME.retry, which only native consumers read')
     .option('--rate <number>', 'messages per second');
+  const deleteCommand = withSelection(onQueue('delete', 'Discard dead letters.', ['work 0:12', 'work --all']));
   return new Command('dlq')
     .description('Inspect, redrive and delete dead letters.')
     .addCommand(adminAction(context, listCommand, list))
     .addCommand(adminAction(context, causesCommand, causes))
     .addCommand(adminAction(context, showCommand, show))
-    .addCommand(operationAction(context, redriveCommand, redrive))
-    .addCommand(
-      operationAction(
-        context,
-        withSelection(onQueue('delete', 'Discard dead letters.', ['work 0:12', 'work --all'])),
-        remove,
-      ),
-    );
+    .addCommand(operationAction(context, redriveCommand, resolve('redrive')))
+    .addCommand(operationAction(context, deleteCommand, resolve('delete')));
 }
 
 const toJson = (letter: DeadLetter): object => ({ ...letter, message: JSON.parse(messageJson(letter.message)) });
@@ -70,15 +67,10 @@ async function noneFound(admin: Admin, name: string, limits: RequestLimits): Pro
     : 'No dead letters found.';
 }
 
-function list(name: string, options: SelectOptions & { limit?: string }): AdminWork {
+function list(name: string, { search, cause, ...options }: SelectOptions & { limit?: string }): AdminWork {
   const limit = parseLimit(options.limit);
   return async (admin, limits) => {
-    const letters = await admin.deadLetters.list(name, {
-      search: options.search,
-      cause: options.cause,
-      limit,
-      ...limits,
-    });
+    const letters = await admin.deadLetters.list(name, { search, cause, limit, ...limits });
     const rows = letters.map(({ id, origin, reason, deliveries, error, message }) => ({
       id,
       origin: cell(origin.offset < 0 ? origin.topic || '-' : `${origin.topic}/${origin.partition}@${origin.offset}`),
@@ -131,38 +123,21 @@ function select(ids: readonly string[], { all = false, search, cause }: SelectOp
   return { ids: ids.length > 0 ? [...new Set(ids)] : undefined, search, cause };
 }
 
-function texts(
-  [verb, past]: readonly [string, string],
-  count: number,
-  { ids = [], dryRun }: DeadLetterSelection & DestructiveOptions,
-  impact: Impact,
-): { done: string; planned: string } {
-  const what = `${atLeast(impact)}${counted(count, 'dead letter')}.`;
-  const [done, planned] = [`${past} ${what}`, `Would ${verb} ${what}`];
-  if (count < ids.length)
-    throw new CommandError(
-      EXIT.refused,
-      `${counted(ids.length - count, 'id')} matched no dead letter`,
-      dryRun ? planned : done,
-    );
-  return { done, planned };
-}
-
-function redrive(name: string, ids: string[], options: SelectOptions & { to?: string; rate?: string }): OperationWork {
-  const selection = select(ids, options);
-  const messagesPerSecond = options.rate === undefined ? undefined : parseCount(options.rate, 1, 'rate');
-  return async (client, run, impact) => {
-    const given = { ...selection, to: options.to, messagesPerSecond, ...run };
-    const redriven = await client.admin().deadLetters.redrive(name, given);
-    return { result: { redriven }, ...texts(['redrive', 'Redrove'], redriven, given, impact()) };
-  };
-}
-
-function remove(name: string, ids: string[], options: SelectOptions): OperationWork {
-  const selection = select(ids, options);
-  return async (client, run, impact) => {
-    const given = { ...selection, ...run };
-    const deleted = await client.admin().deadLetters.delete(name, given);
-    return { result: { deleted }, ...texts(['delete', 'Deleted'], deleted, given, impact()) };
+/** Redrives or deletes the selected dead letters, and fails afterwards if an id has matched none. */
+function resolve(verb: keyof typeof RESOLUTIONS) {
+  return (name: string, ids: string[], options: SelectOptions & { to?: string; rate?: string }): OperationWork => {
+    const selection = select(ids, options);
+    const messagesPerSecond = options.rate === undefined ? undefined : parseCount(options.rate, 1, 'rate');
+    return async (client, run, impact) => {
+      const given = { ...selection, to: options.to, messagesPerSecond, ...run };
+      const count = await client.admin().deadLetters[verb](name, given);
+      const { key, past } = RESOLUTIONS[verb];
+      const what = `${atLeast(impact())}${counted(count, 'dead letter')}.`;
+      const [done, planned] = [`${past} ${what}`, `Would ${verb} ${what}`];
+      const unmatched = (selection.ids?.length ?? 0) - count;
+      if (unmatched <= 0) return { result: { [key]: count }, done, planned };
+      const message = `${counted(unmatched, 'id')} matched no dead letter`;
+      throw new CommandError(EXIT.refused, message, run.dryRun ? planned : done);
+    };
   };
 }

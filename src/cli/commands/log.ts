@@ -8,7 +8,6 @@ import { crc32c } from '../../client/checksum.ts';
 import { decompress } from '../../compression/compression.ts';
 import type { Finding } from '../../core/log/inspect/inspect.ts';
 import { type CommandContext, collect, command } from '../command.ts';
-import type { Dependencies } from '../dependencies.ts';
 import { EXIT, usage } from '../exit.ts';
 import { dumpFolder, type Row } from '../log/dump.ts';
 import { diskFolder } from '../log/files.ts';
@@ -35,7 +34,6 @@ function verifyCommand(context: CommandContext): Command {
 }
 
 async function verify(context: CommandContext, folder: string, json: boolean): Promise<void> {
-  await warnIfInUse(context, folder);
   const lines = new Lines(context.console.output);
   let shown = '';
   const progress = new Progress(context.console.errors, () => shown);
@@ -99,7 +97,6 @@ function dumpCommand(context: CommandContext): Command {
 }
 
 async function dump(context: CommandContext, folder: string, flags: DumpFlags): Promise<void> {
-  await warnIfInUse(context, folder);
   const lines = new Lines(context.console.output);
   const json = flags.json === true;
   await dumpFolder({
@@ -147,22 +144,16 @@ function quoted(value: unknown): string {
   return typeof value === 'string' && !/^[\x21-\x7e]+$/.test(text) ? JSON.stringify(text) : text;
 }
 
-/** Resolves the folder argument, which defaults to the `data` setting, and checks that it is a data folder. */
-async function folderOf({ dependencies }: CommandContext, given: string | undefined): Promise<string> {
-  const folder = resolve(given ?? (await configuredFolder(dependencies)));
-  if (!existsSync(folder)) throw usage(`${folder} does not exist`, 'Name the data folder of a node.');
-  if (existsSync(join(folder, 'node.json'))) return folder;
-  throw usage(`${folder} is not a data folder: it has no node.json`, 'Name the data folder of a node.');
-}
-
-async function configuredFolder(dependencies: Dependencies): Promise<string> {
-  const settings = await dependencies.settingsInForce({ settings: {} });
-  return String(settings.find(({ key }) => key === 'data')?.value);
-}
-
-async function warnIfInUse({ dependencies, console }: CommandContext, folder: string): Promise<void> {
+/** Resolves the folder argument, which defaults to the `data` setting. It must be a data folder, and should not be in use. */
+async function folderOf({ dependencies, console }: CommandContext, given: string | undefined): Promise<string> {
+  const settings = given === undefined ? await dependencies.settingsInForce({ settings: {} }) : [];
+  const folder = resolve(given ?? String(settings.find(({ key }) => key === 'data')?.value));
+  const hint = 'Name the data folder of a node.';
+  if (!existsSync(folder)) throw usage(`${folder} does not exist`, hint);
+  if (!existsSync(join(folder, 'node.json'))) throw usage(`${folder} is not a data folder: it has no node.json`, hint);
   const holder = await dependencies.holderOf(folder);
-  if (holder === 'dead') return;
+  if (holder === 'dead') return folder;
   const who = holder === null ? 'A process' : `Process ${holder.pid}`;
   console.errors.write(`${who} is using ${folder}: writes in progress may be reported as torn or damaged.\n`);
+  return folder;
 }

@@ -3,7 +3,6 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../base/printable.ts';
 import { decodePem } from '../../base/text-file.ts';
-import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { MirrorAdmin, MirrorCallOptions } from '../../client/mirrors.ts';
 import { tryRead } from '../../client/operation.ts';
@@ -23,7 +22,7 @@ import { listText, plannedPromotionText, promotionText, statusText, verification
 import { Progress } from '../output.ts';
 import { parseDuration } from '../parse.ts';
 
-type Work<T> = (mirrors: MirrorAdmin, name: string, limits: MirrorCallOptions, client: Client) => Promise<T>;
+type Work<T> = (mirrors: MirrorAdmin, name: string, limits: MirrorCallOptions) => Promise<T>;
 
 const list = (value: string, before: readonly string[] = []): string[] => [
   ...before,
@@ -35,12 +34,6 @@ const named = (name: string, summary: string, examples: readonly string[], timeo
 
 const withTopics = (self: Command): Command =>
   self.option('--topics <patterns>', "only these of the mirror's topics, separated by commas", list);
-
-async function run<T>(self: Command, context: CommandContext, work: Work<T>, text: (result: T) => string): Promise<T> {
-  const result = await call(self, context, work);
-  printResult(context, self, result, () => text(result));
-  return result;
-}
 
 /** A result has no impact if the command concerns no topic. */
 function printChange(self: Command, context: CommandContext, result: Partial<MirrorPreview>, text: string): void {
@@ -57,7 +50,7 @@ async function call<T>(self: Command, context: CommandContext, work: Work<T>): P
     doing = reported;
   };
   return withClient(self, context, Math.min(timeoutMs, CONNECT_MS_MAX), (client) =>
-    work(client.admin().mirrors, self.args[0] ?? '', { signal: context.signal, timeoutMs, onProgress }, client),
+    work(client.admin().mirrors, self.args[0] ?? '', { signal: context.signal, timeoutMs, onProgress }),
   )
     .catch((error: unknown) => {
       if (!(error instanceof CallboardError && error.code === 'TIMED_OUT' && doing !== '')) throw error;
@@ -73,25 +66,22 @@ export function mirrorCommand(context: CommandContext): Command {
     'callboard mirror promote old',
   ]);
   const all = withTimeout(command('list', 'List the mirrors.', ['callboard mirror list']));
-  all.action(async () => void (await run(all, context, (mirrors, _, limits) => mirrors.list(limits), listText)));
-  const withStatus = (method: 'status' | 'pause', summary: string): Command => {
-    const self = named(method, summary, ['old']);
-    const work: Work<Parameters<typeof statusText>[0]> = (mirrors, name, limits) => mirrors[method](name, limits);
-    return self.action(async () => void (await run(self, context, work, statusText)));
-  };
+  all.action(async () => {
+    const found = await call(all, context, (mirrors, _, limits) => mirrors.list(limits));
+    printResult(context, all, found, () => listText(found));
+  });
+  const withStatus = (method: 'status' | 'pause', summary: string): Command =>
+    named(method, summary, ['old']).action(async (_name, _options, self: Command) => {
+      const found = await call(self, context, (mirrors, name, limits) => mirrors[method](name, limits));
+      printResult(context, self, found, () => statusText(found));
+    });
   const status = withStatus('status', 'Show the lag of each topic, and what has stopped.');
   const pause = withStatus('pause', 'Stop copying. The topics stay read-only.');
   const [create, reverse, alter] = definitionCommands(context) as [Command, Command, Command];
-  const later = [
-    verifyCommand(context),
-    promoteCommand(context),
-    reverse,
-    pause,
-    resumeCommand(context),
-    alter,
-    deleteCommand(context),
-  ];
-  for (const child of [create, all, status, ...later]) parent.addCommand(child);
+  const [verify, promote] = [verifyCommand(context), promoteCommand(context)];
+  const [resume, remove] = [resumeCommand(context), deleteCommand(context)];
+  for (const child of [create, all, status, verify, promote, reverse, pause, resume, alter, remove])
+    parent.addCommand(child);
   return parent;
 }
 
@@ -119,9 +109,9 @@ function allowLongRun(self: Command): void {
 function verifyCommand(context: CommandContext): Command {
   const self = withTopics(named('verify', 'Compare the offsets and checksums of both sides.', ['old'], '24h'));
   return self.action(async (_, { topics }) => {
-    const work: Work<Parameters<typeof verificationText>[0]> = (mirrors, name, limits) =>
-      mirrors.verify(name, { ...limits, topics });
-    if (!(await run(self, context, work, verificationText)).equal) context.setExitCode(EXIT.damaged);
+    const result = await call(self, context, (mirrors, name, limits) => mirrors.verify(name, { ...limits, topics }));
+    printResult(context, self, result, () => verificationText(result));
+    if (!result.equal) context.setExitCode(EXIT.damaged);
   });
 }
 

@@ -68,23 +68,15 @@ const timeOf = (ms: number | null): string => (ms === null ? '' : (new Date(ms).
 const noSession = (clientId: string): CommandError =>
   new CommandError(EXIT.refused, `there is no MQTT session ${clientId}`, 'See "callboard mqtt session list".');
 
-const sessionRow = ({
-  clientId,
-  user,
-  connection,
-  subscriptions,
-  queued,
-  inflight,
-  expiresAt,
-}: SessionReport): Row => ({
-  client: clientId,
+const sessionRow = ({ connection, ...session }: SessionReport): Row => ({
+  client: session.clientId,
   state: connection ? `connected to node ${connection.node}` : 'offline',
-  user: connection?.user ?? user ?? '',
+  user: connection?.user ?? session.user ?? '',
   address: connection?.address ?? '',
-  subscriptions,
-  queued,
-  inflight,
-  expires: timeOf(expiresAt),
+  subscriptions: session.subscriptions,
+  queued: session.queued,
+  inflight: session.inflight,
+  expires: timeOf(session.expiresAt),
 });
 
 function listSessions(context: CommandContext): Command {
@@ -147,19 +139,16 @@ const retainedRow = ({ name, qos, bytes, timestamp, expiresAt, payload }: Retain
 
 function listRetained(context: CommandContext): Command {
   const target = command('list', 'List retained messages.', ["callboard mqtt retained list 'home/+/temperature'"]);
-  return clientAction(
-    context,
-    withLimit(target.argument('[filter]', 'an MQTT topic filter', '#')),
-    (filter: string) => {
-      const most = limitOf(target);
-      return async (client, limits) => {
-        const page = await collect<RetainedReport>(most, (last, limit) =>
-          client.call({ call: 'mqttRetained', filter, after: last?.name ?? '', limit }, limits),
-        );
-        return [page, shown(page, 'retained messages', retainedRow)];
-      };
-    },
-  );
+  withLimit(target.argument('[filter]', 'an MQTT topic filter', '#'));
+  return clientAction(context, target, (filter: string) => {
+    const most = limitOf(target);
+    return async (client, limits) => {
+      const page = await collect<RetainedReport>(most, (last, limit) =>
+        client.call({ call: 'mqttRetained', filter, after: last?.name ?? '', limit }, limits),
+      );
+      return [page, shown(page, 'retained messages', retainedRow)];
+    };
+  });
 }
 
 function removeRetained(context: CommandContext): Command {

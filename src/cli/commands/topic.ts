@@ -14,7 +14,7 @@ import { mayExpire, type Topic } from '../../model/topics/topic.ts';
 import { showQuantity, showTime } from '../../model/units.ts';
 import type { ReplyOf } from '../../requests/request.ts';
 import { type RequestLimits, withTimedClient, withTimeout } from '../client.ts';
-import { clientAction } from '../client-action.ts';
+import { clientAction, type Work } from '../client-action.ts';
 import { type CommandContext, command, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { dependentsOf, dependentsText, indented } from '../dependents.ts';
@@ -35,16 +35,15 @@ export function topicCommand(context: CommandContext): Command {
 }
 
 /** Runs `work` for each topic in turn, and prints its result. The first failure ends the command. */
-function forEach<T>(
+function forEach(
   invoked: Command,
   context: CommandContext,
-  work: (admin: Admin, name: string, bounds: RequestLimits) => Promise<T>,
-  text: (result: T) => string,
+  work: (admin: Admin, name: string, bounds: RequestLimits) => ReturnType<Work>,
 ): Promise<void> {
   return withTimedClient(invoked, context, async (client, bounds) => {
     for (const name of invoked.args) {
-      const result = await work(client.admin(), name, bounds);
-      printResult(context, invoked, result, () => text(result));
+      const [json, text] = await work(client.admin(), name, bounds);
+      printResult(context, invoked, json, () => text);
     }
   });
 }
@@ -56,12 +55,10 @@ function create(context: CommandContext): Command {
   ]).argument('<names...>');
   return withTimeout(withTopicOptions(self)).action((_names: unknown, options: TopicOptions) => {
     const change = topicChangeOf(options);
-    return forEach(
-      self,
-      context,
-      (admin, name, bounds) => admin.createTopic(name, { ...change, ...bounds }),
-      (topic) => `Created ${topic.name} with ${partitionsOf(topic)}.`,
-    );
+    return forEach(self, context, async (admin, name, bounds) => {
+      const topic = await admin.createTopic(name, { ...change, ...bounds });
+      return [topic, `Created ${topic.name} with ${partitionsOf(topic)}.`];
+    });
   });
 }
 
@@ -83,16 +80,12 @@ function describe(context: CommandContext): Command {
     'callboard topic describe orders',
   ]).argument('<names...>');
   return withTimeout(self).action((names: readonly string[]) =>
-    forEach(
-      self,
-      context,
-      async (admin, name, bounds) => ({
-        ...(await admin.describeTopic(name, bounds)),
-        ...(await dependentsOf(admin, 'topic', name, bounds)),
-      }),
-      (response) =>
-        describeText(response) + dependentsText(response) + (response.topic.name === names.at(-1) ? '' : '\n'),
-    ),
+    forEach(self, context, async (admin, name, bounds) => {
+      const described = await admin.describeTopic(name, bounds);
+      const dependents = await dependentsOf(admin, 'topic', name, bounds);
+      const gap = described.topic.name === names.at(-1) ? '' : '\n';
+      return [{ ...described, ...dependents }, describeText(described) + dependentsText(dependents) + gap];
+    }),
   );
 }
 

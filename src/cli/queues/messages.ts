@@ -31,17 +31,10 @@ export function listMessages(
   name: string,
   options: { state: MessageState; limit?: string; cursor?: string; name?: string; order?: ListOrder },
 ): AdminWork {
-  const { state } = options;
-  const limit = parseLimit(options.limit);
+  const { state, order } = options;
+  const query = { state, order, limit: parseLimit(options.limit), cursor: options.cursor, name: options.name };
   return async (admin, limits) => {
-    const { messages, cursor } = await admin.queues.messages.list(name, {
-      state,
-      limit,
-      cursor: options.cursor,
-      name: options.name,
-      order: options.order,
-      ...limits,
-    });
+    const { messages, cursor } = await admin.queues.messages.list(name, { ...query, ...limits });
     const rows = messages.map(({ id, job, attempts, finishedAt, dueAt, queuedAt, errors, message }) => ({
       id,
       ...(job && { name: cell(job.name) }),
@@ -124,15 +117,6 @@ export const endMessageWork =
     return { result: { name, [key]: id }, done: `${done} ${what}`, planned: `Would ${action} ${what}` };
   };
 
-const retryMessage =
-  (name: string, id: string): AdminWork =>
-  async (admin, limits) => {
-    if (await admin.queues.messages.retry(name, id, limits))
-      return [{ name, retried: id }, `Retried ${id} in ${name}.`];
-    const hint = 'Only a delayed, retrying or failed message can be retried.';
-    throw wrongState(await find(admin, name, id, limits), id, hint);
-  };
-
 export function retryMessages(
   name: string,
   id: string | undefined,
@@ -140,10 +124,15 @@ export function retryMessages(
 ): AdminWork {
   if ((id === undefined) === (options.failed === undefined)) throw usage('give either an id or --failed');
   if (id !== undefined && options.name !== undefined) throw usage('--name needs --failed');
-  if (id !== undefined) return retryMessage(name, id);
   return async (admin, limits) => {
-    const count = await admin.queues.messages.retryFailed(name, { name: options.name, ...limits });
-    return [{ name, count }, `Retried ${counted(count, 'failed message')} in ${name}.`];
+    const { messages } = admin.queues;
+    if (id === undefined) {
+      const count = await messages.retryFailed(name, { name: options.name, ...limits });
+      return [{ name, count }, `Retried ${counted(count, 'failed message')} in ${name}.`];
+    }
+    if (await messages.retry(name, id, limits)) return [{ name, retried: id }, `Retried ${id} in ${name}.`];
+    const hint = 'Only a delayed, retrying or failed message can be retried.';
+    throw wrongState(await find(admin, name, id, limits), id, hint);
   };
 }
 
