@@ -80,7 +80,8 @@ function succeeded<Part extends object>(
 ) {
   return requested.flatMap((one, index) => {
     const part = outcome.ok ? outcome.value.parts[index] : undefined;
-    if (part === undefined) one.response.errorCode = errors.NOT_LEADER_OR_FOLLOWER;
+    if (!outcome.ok && outcome.fault.isProtected) one.response.errorCode = errors.POLICY_VIOLATION;
+    else if (part === undefined) one.response.errorCode = errors.NOT_LEADER_OR_FOLLOWER;
     else if ('fault' in part)
       one.response.errorCode = topics.errorOf(part.fault as Fault, { name: one.name, id: '' }, false);
     else return [[one, part as Exclude<Part, { readonly fault: Fault }>] as const];
