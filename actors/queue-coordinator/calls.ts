@@ -350,8 +350,9 @@ export class QueueCalls {
   }
 
   #serve(queue: Queue, request: SingleQueueRequest, caller: Caller): void {
-    const removes = request.call === 'changeMessage' || request.call === 'removeMessages';
-    if (removes && this.#awaitsEntry(queue, request, caller, 'queue clean')) return;
+    const removes =
+      request.call === 'removeMessages' || (request.call === 'changeMessage' && request.action === 'remove');
+    if (removes && !request.validateOnly && this.#awaitsEntry(queue, request, caller, 'queue clean')) return;
     const { from, commit } = caller;
     const { consumers } = this;
     const { call } = request;

@@ -270,7 +270,7 @@ export class MessageCalls implements JobHooks {
     const recheck = (): void => this.#recheck(queue, caller);
     return action === 'retry'
       ? retryHeld(this.#engine, queue, position, recheck)
-      : endHeld(this.#engine, queue, position, action, recheck, undo);
+      : endHeld(this.#engine, queue, position, action, recheck, action === 'remove' ? undo : undefined);
   }
 
   /** An id has two unfinished jobs if one waits behind the other. The later one goes first, so that it does not start. */
