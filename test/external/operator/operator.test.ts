@@ -8,7 +8,7 @@ import { shardsOr } from '../../support/shards.ts';
 
 const test = needs('postgres', 'mosquitto');
 /** Its first ten steps crash a worker, add partitions, make the producer's clock late and let weeks pass. */
-const SEED = 514;
+const SEED = 2651;
 const STEPS = sized(10, 40);
 
 test("no message is lost or repeated beyond what an operator's commands allow", async (t) => {

@@ -14,9 +14,12 @@ export interface Report {
 
 type Count = 'dropped' | 'repeated';
 
+export const impactIn = ({ json }: { readonly json?: unknown }): Impact | undefined =>
+  (json as { impact?: Impact } | undefined)?.impact;
+
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
 
-/** A reset prints a row for each partition, with counts for those of its topic. Any other command prints an impact. */
+/** In the CLI, a reset prints a row for each partition, with counts for those of its topic. Any other command prints an impact. */
 function reported({ json }: Report, consumer: Consumer, count: Count): number | undefined {
   if (Array.isArray(json)) return sum(json.flatMap((row) => row[count] ?? []));
   const isAbout = ({ kind, name }: Impact['effects'][number]): boolean =>
@@ -24,7 +27,7 @@ function reported({ json }: Report, consumer: Consumer, count: Count): number | 
       ? consumer.kind === 'mqtt'
       : !['dead letters', 'delayed', 'repeat', 'mapping'].includes(kind) &&
         [consumer.name, consumer.group].includes(name);
-  const effects = (json as { impact?: Impact }).impact?.effects;
+  const effects = impactIn({ json })?.effects;
   return effects && sum(effects.filter(isAbout).map((effect) => effect[count]));
 }
 
@@ -67,8 +70,7 @@ export function checkReplayed(app: Application, report: Report, consumer: Consum
 export function checkDeleted(app: Application, report: Report, topic: string): void {
   const sent = app.ledger.messagesOf(topic);
   const stored = sent.filter(({ isAcknowledged, isStored }) => isAcknowledged && isStored && topic !== 'reminders');
-  const { impact } = report.json as { impact?: Impact };
-  checkRange(app, report, 'deleted', impact?.deleted, [stored.length, sent.length + app.ledger.strangers]);
+  checkRange(app, report, 'deleted', impactIn(report)?.deleted, [stored.length, sent.length + app.ledger.strangers]);
 }
 
 /** Checks what a deletion of each topic would drop, for whatever backlogs the steps have left. Needs settled consumers. */

@@ -3,20 +3,36 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Admin } from '@platformatic/kafka';
 import type { Application, Hold } from './application.ts';
 import { CONSUMERS, type Consumer, isConnector, isJavaScriptGroup, readersOf } from './consumers.ts';
-import { checkDeleted, checkDropped, checkReplayed, type Report } from './impact.ts';
+import { checkDeleted, checkDropped, checkReplayed, impactIn, type Report } from './impact.ts';
 import { ALL, inTopic, isUntouched, type Selection } from './ledger.ts';
 import { configurationOf } from './observe.ts';
-import { OFFSET_RETENTION_MS, type Response, type Site } from './site.ts';
+import { type BareRequests, type ClientCall, OFFSET_RETENTION_MS, type Response, type Site } from './site.ts';
 
-/** The forms of one command. A step uses one of those that are given. */
+const ENTRANCES = ['cli', 'api', 'client', 'bare', 'kafka', 'rabbitmq'] as const;
+type Entrance = (typeof ENTRANCES)[number];
+/** Any number of entrances divides this, so a form that is drawn below it chooses evenly. */
+export const FORMS = 60;
+
+/** The calls of Kafka and RabbitMQ have no field for an impact. */
+const reportsImpact = (entrance: Entrance): boolean => entrance !== 'kafka' && entrance !== 'rabbitmq';
+
+type HttpRequest = readonly [method: string, path: string, body?: object];
+
+/** The forms of one command, by entrance. A step uses one of those that are given. */
 export interface Forms {
   /** The arguments, separated by spaces. */
   readonly cli?: string | readonly string[];
   readonly input?: string;
-  readonly api?: readonly [method: string, path: string, body?: object];
+  readonly api?: HttpRequest;
+  /** The method of the client library, and its call. */
+  readonly client?: readonly [typed: string, call: ClientCall];
+  /** The call of the native protocol, and its requests. */
+  readonly bare?: readonly [typed: string, requests: BareRequests];
   /** The command of Kafka's tools, and the request that it makes. */
   readonly kafka?: readonly [typed: string, call: (admin: Admin) => Promise<unknown>];
-  /** Its CLI form has `--dry-run`. */
+  /** A request to RabbitMQ's management API. */
+  readonly rabbitmq?: HttpRequest;
+  /** It has a dry run, through every entrance that reports an impact. */
   readonly hasPreview?: boolean;
   /** Default: the site that the application uses. */
   readonly site?: Site;
@@ -42,7 +58,16 @@ const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'
 const wordsOf = (cli: string | readonly string[]): readonly string[] =>
   typeof cli === 'string' ? cli.split(' ') : cli;
 
-const nameOf = ({ cli = '' }: Forms): string => wordsOf(cli).slice(0, 3).join(' ');
+export const nameOf = ({ cli, api }: Forms): string =>
+  cli === undefined ? (api?.slice(0, 2).join(' ') ?? '') : wordsOf(cli).slice(0, 3).join(' ');
+
+function asDryRun([method, path, body]: HttpRequest): HttpRequest {
+  if (method === 'DELETE') return [method, `${path}${path.includes('?') ? '&' : '?'}dryRun=true`];
+  return [method, path, { ...body, dryRun: true }];
+}
+
+const curl = (base: string, [method, path, body]: HttpRequest): string =>
+  `curl -X ${method} "${base}${path}"${body ? ` --json '${JSON.stringify(body)}'` : ''}`;
 
 export class Operator {
   readonly app: Application;
@@ -79,19 +104,27 @@ export class Operator {
 
   /** Returns whether the command may have taken effect. */
   async run(forms: Forms): Promise<boolean> {
-    const { form, mode, followsAdvice } = this.#manner;
-    const given = (['cli', 'api', 'kafka'] as const).filter((name) => forms[name] !== undefined);
+    const { mode, followsAdvice } = this.#manner;
     const isPreviewed = mode !== 'busy' && forms.hasPreview === true;
-    const chosen = isPreviewed && mode === 'preview' ? 'cli' : (given[form % given.length] ?? 'cli');
+    const chosen = this.#entranceOf(forms);
     const before = mode === 'busy' ? undefined : await configurationOf(this.app);
-    const preview = isPreviewed ? await this.#preview(forms, before) : undefined;
+    const preview = isPreviewed ? await this.preview(forms) : undefined;
+    if (preview) await this.#checkUnchanged(before, 'a dry run');
     if (preview && mode === 'preview') return false;
     this.response = await this.#issue(forms, chosen);
-    if (preview) this.#keepReports(forms, preview, chosen === 'cli');
+    if (preview) this.#keepReports(forms, preview, chosen);
     if (this.response.status !== 'refused') return true;
     await this.#checkUnchanged(before, 'a refused command');
-    if (chosen !== 'kafka') this.#checkWayForward(forms);
+    if (chosen === 'cli' || chosen === 'api') this.#checkWayForward(forms);
     return followsAdvice && (await this.#followAdvice()) && this.run(forms);
+  }
+
+  /** Makes the command's dry run through the step's entrance. For an entrance without dry runs, it takes the first one. */
+  async preview(forms: Forms): Promise<Response> {
+    const chosen = this.#entranceOf(forms);
+    const preview = await this.#issue(forms, reportsImpact(chosen) ? chosen : this.#entranceOf(forms, 0), true);
+    if (/unknown option/.test(preview.text)) this.app.report('wrong impact', nameOf(forms), 'it has no dry run');
+    return preview;
   }
 
   /** Pauses or resumes a connector, or disables or enables a plugin. */
@@ -182,24 +215,24 @@ export class Operator {
     if (this.response.status === 'done') this.app.ledger.demandReplay(consumer, topic);
   }
 
-  async #preview(forms: Forms, before: Map<string, string> | undefined): Promise<Response> {
-    const preview = await this.#issue({ ...forms, cli: [...wordsOf(forms.cli ?? ''), '--dry-run'] }, 'cli');
-    if (/unknown option/.test(preview.text)) this.app.report('wrong impact', nameOf(forms), 'it has no dry run');
-    await this.#checkUnchanged(before, 'a dry run');
-    return preview;
+  #entranceOf(forms: Forms, form = this.#manner.form): Entrance {
+    const given = ENTRANCES.filter((name) => forms[name] !== undefined);
+    return given[form % given.length] ?? 'cli';
   }
 
-  #keepReports(forms: Forms, preview: Response, isSameForm: boolean): void {
+  #keepReports(forms: Forms, preview: Response, entrance: Entrance): void {
     const [command, { response }] = [nameOf(forms), this];
-    const outputs = this.#isSettled && response.status === 'done' ? [preview, ...(isSameForm ? [response] : [])] : [];
+    // Some routes answer a real request without a body.
+    const hasImpact = reportsImpact(entrance) && (entrance !== 'api' || impactIn(response) !== undefined);
+    const outputs = this.#isSettled && response.status === 'done' ? [preview, ...(hasImpact ? [response] : [])] : [];
     this.#reports = outputs.filter(({ status }) => status === 'done').map(({ json }) => ({ command, json }));
-    if (this.#isSettled && isSameForm && preview.status === 'refused' && response.status === 'done')
+    if (this.#isSettled && reportsImpact(entrance) && preview.status === 'refused' && response.status === 'done')
       this.app.report('wrong impact', command, `it succeeded, although its dry run was refused: ${preview.text}`);
   }
 
   /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
-  async #issue(forms: Forms, form: 'cli' | 'api' | 'kafka'): Promise<Response> {
-    const [typed, send] = this.#prepare(forms, form);
+  async #issue(forms: Forms, entrance: Entrance, isDryRun = false): Promise<Response> {
+    const [typed, send] = this.#prepare(forms, entrance, isDryRun);
     const { name, layout } = forms.site ?? this.app.site;
     const line = this.#transcript.push(layout.hasStandby ? `[${name}] ${typed}` : typed) - 1;
     let response = await send();
@@ -211,15 +244,21 @@ export class Operator {
     return attempts > 1 && response.status === 'refused' ? { ...response, status: 'unknown' } : response;
   }
 
-  #prepare(forms: Forms, form: string): [typed: string, send: () => Promise<Response>] {
-    const { cli = '', input, api, kafka, site = this.app.site } = forms;
-    if (form === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1])];
-    if (form === 'api' && api) {
-      const body = api[2] ? ` --json '${JSON.stringify(api[2])}'` : '';
-      return [`curl -X ${api[0]} "$API${api[1]}"${body}`, () => site.api(...api)];
+  #prepare(forms: Forms, entrance: Entrance, isDryRun: boolean): [typed: string, send: () => Promise<Response>] {
+    const { cli = '', input, api, client, bare, kafka, rabbitmq, site = this.app.site } = forms;
+    const remark = isDryRun ? ' (dry run)' : '';
+    if (entrance === 'client' && client)
+      return [`client: ${client[0]}${remark}`, () => site.client(client[1], isDryRun)];
+    if (entrance === 'bare' && bare) return [`call: ${bare[0]}${remark}`, () => site.bare(bare[1], isDryRun)];
+    if (entrance === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1])];
+    if (entrance === 'rabbitmq' && rabbitmq) return [curl('$RABBITMQ', rabbitmq), () => site.rabbitmq(...rabbitmq)];
+    if (entrance === 'api' && api) {
+      const request = isDryRun ? asDryRun(api) : api;
+      return [curl('$API', request), () => site.api(...request)];
     }
-    const typed = `callboard ${wordsOf(cli).map(quoted).join(' ')}`.replaceAll(site.folder, '.');
-    return [typed, () => site.cli([...wordsOf(cli), '--json'], input)];
+    const words = [...wordsOf(cli), ...(isDryRun ? ['--dry-run'] : [])];
+    const typed = `callboard ${words.map(quoted).join(' ')}`.replaceAll(site.folder, '.');
+    return [typed, () => site.cli([...words, '--json'], input)];
   }
 
   async #checkUnchanged(before: Map<string, string> | undefined, what: string): Promise<void> {

@@ -4,7 +4,7 @@
  */
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { CONSUMERS, type Consumer, isComponent, isConnector } from './consumers.ts';
-import type { Manner } from './operator.ts';
+import { FORMS, type Manner } from './operator.ts';
 import type { Action, Draw } from './steps/action.ts';
 import { BAN_ACTIONS } from './steps/bans.ts';
 import { COMPONENT_ACTIONS } from './steps/components.ts';
@@ -66,7 +66,7 @@ function pickAction(random: SeededRandom, actions: readonly Action[]): Action | 
 
 function stepOf(random: SeededRandom, number: number, action: Action, consumer: Consumer): Step {
   const mode = pickFrom(random, ['quiet', 'quiet', 'quiet', 'quiet', 'busy', 'busy', 'busy', 'preview'] as const);
-  const manner = { form: pickFrom(random, [0, 0, 0, 1, 2, 5]), mode, followsAdvice: random.chance(0.6) };
+  const manner = { form: random.below(FORMS), mode, followsAdvice: random.chance(0.6) };
   return { number, action, consumer, manner, seed: random.uint32() };
 }
 

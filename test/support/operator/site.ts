@@ -1,13 +1,20 @@
-/** The nodes of one seed, and the three ways in which an operator reaches them: the CLI, the admin API and Kafka's protocol. */
+/** The nodes of one seed, and the entrances through which an operator reaches them. */
+import { randomUUID } from 'node:crypto';
 import { cpSync, lstatSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Admin } from '@platformatic/kafka';
 import { EXIT } from '../../../src/cli/exit.ts';
+import { CallboardError, type Client, type DestructiveOptions } from '../../../src/client/index.ts';
+import { sumOfImpacts } from '../../../src/model/operations/dependents.ts';
+import type { Impact } from '../../../src/model/operations/impact.ts';
+import { newUndoId } from '../../../src/model/operations/undo.ts';
+import type { DestructiveCallName, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { callboard, freePort, TestNode } from '../node.ts';
 import { PASSWORD } from '../secure-node.ts';
+import { connectTo } from './clients.ts';
 
 export interface Layout {
   /** Three nodes with accounts, instead of one without. */
@@ -26,6 +33,16 @@ export interface Response {
   readonly json?: unknown;
 }
 
+export type ClientCall = (
+  admin: ReturnType<Client['admin']>,
+  options: DestructiveOptions,
+  client: Client,
+) => Promise<unknown>;
+/** Builds the requests of one command, such as one for each part of a queue. The client serves to look up their ids. */
+export type BareRequests = (
+  client: Client,
+) => RequestOf<DestructiveCallName>[] | Promise<RequestOf<DestructiveCallName>[]>;
+
 /** The application's users. Each has every right, so only a ban stops it. */
 export const ROLES = ['producer', 'consumer'] as const;
 export type Role = (typeof ROLES)[number];
@@ -34,6 +51,8 @@ export type Role = (typeof ROLES)[number];
 export const OFFSET_RETENTION_MS = 30_000;
 
 export const FAILURE_TIMEOUT_MS = 20_000;
+
+const COMMAND_TIMEOUT_MS = 120_000;
 
 const TRANSIENT = /UNAVAILABLE|NOT_LEADER|NOT_COORDINATOR|TIMED_OUT|DISCONNECTED|NOT_CONTROLLER/;
 
@@ -51,6 +70,20 @@ const causesOf = (error: Error & { errors?: Error[] }): Error[] => [
   ...[...(error.errors ?? []), ...(error.cause instanceof Error ? [error.cause] : [])].flatMap(causesOf),
 ];
 
+/** Some calls report a refusal inside a successful reply. */
+function refusalIn(reply: ReplyOf<DestructiveCallName>): Response | undefined {
+  if (reply.call === 'amqp' && reply.json.includes('"replyCode"')) return { status: 'refused', text: reply.json };
+  for (const part of 'parts' in reply ? reply.parts : [])
+    if ('fault' in part && part.fault) return failureOf(CallboardError.from(part.fault));
+  return undefined;
+}
+
+function failureOf({ code, message, hint = '' }: CallboardError): Response {
+  return { status: TRANSIENT.test(code) ? 'unknown' : 'refused', text: `${code}: ${message} ${hint}` };
+}
+
+const doneWith = (impact: Impact | undefined): Response => ({ status: 'done', text: '', json: { impact } });
+
 /** Leaves out the socket with which a node locks its folder. */
 function copyFolder(from: string, to: string): void {
   rmSync(to, { recursive: true, force: true });
@@ -61,7 +94,7 @@ export class Site {
   readonly nodes: TestNode[] = [];
   readonly folder = mkdtempSync(join(tmpdir(), 'callboard-operator-'));
   readonly login: { readonly user: string; readonly password: string } | undefined;
-  readonly addresses = { mqtt: [] as string[], amqp: [] as string[] };
+  readonly addresses = { mqtt: [] as string[], amqp: [] as string[], rabbitmq: [] as string[] };
   readonly layout: Layout;
   /** As the transcript calls it. */
   readonly name: string;
@@ -81,10 +114,12 @@ export class Site {
     this.writeConnectors({});
     const peers = isCluster ? await Promise.all([1, 2, 3].map(() => freePorts(shards))) : [0];
     const starts = peers.map(async (peer, index) => {
-      const [mqtt, amqp] = [await freePort(), await freePort()];
+      const [mqtt, amqp, rabbitmq] = [await freePort(), await freePort(), await freePort()];
       this.addresses.mqtt[index] = `127.0.0.1:${mqtt}`;
       this.addresses.amqp[index] = `127.0.0.1:${amqp}`;
+      this.addresses.rabbitmq[index] = `127.0.0.1:${rabbitmq}`;
       const flags = ['--config', this.#settingsFile, '--mqtt-port', mqtt, '--amqp-port', amqp];
+      flags.push('--amqp-management-port', rabbitmq);
       if (isCluster) {
         flags.push('--cluster-port', peer, '--cluster-advertised', `127.0.0.1:${peer}`);
         flags.push('--cluster-join', peers.map((port) => `127.0.0.1:${port}`).join());
@@ -173,14 +208,62 @@ export class Site {
     return { status: isRefused ? 'refused' : 'unknown', text };
   }
 
-  async api(method: string, path: string, body?: object): Promise<Response> {
+  api(method: string, path: string, body?: object): Promise<Response> {
+    return this.#http(method, `${this.adminUrl}/api/v1${path}`, body);
+  }
+
+  /** RabbitMQ's management API. */
+  rabbitmq(method: string, path: string, body?: object): Promise<Response> {
+    return this.#http(method, `http://${this.addresses.rabbitmq[0]}/api${path}`, body);
+  }
+
+  /** A method of the client library. */
+  client(call: ClientCall, dryRun: boolean): Promise<Response> {
+    return this.#connected(async (client) => {
+      let reported: Impact | undefined;
+      const onImpact = (impact: Impact): void => {
+        reported = impact;
+      };
+      await call(client.admin(), { dryRun, onImpact, timeoutMs: COMMAND_TIMEOUT_MS }, client);
+      return doneWith(reported);
+    });
+  }
+
+  /** Requests of the native protocol, without the library's checks. Only several requests need to bring an undo id. */
+  bare(build: BareRequests, validateOnly: boolean): Promise<Response> {
+    return this.#connected(async (client) => {
+      const requests = await build(client);
+      if (requests.length === 0) return { status: 'refused', text: 'there is nothing to send a request for' };
+      const mode = validateOnly ? { validateOnly } : requests.length > 1 && { undo: newUndoId(randomUUID()) };
+      const impacts: Impact[] = [];
+      for (const request of requests) {
+        const reply = await client.call({ ...request, ...mode }, { timeoutMs: COMMAND_TIMEOUT_MS });
+        const refusal = refusalIn(reply);
+        if (refusal) return refusal;
+        if (reply.impact) impacts.push(reply.impact);
+      }
+      return doneWith(impacts.length > 1 ? sumOfImpacts(impacts) : impacts[0]);
+    });
+  }
+
+  async #connected(work: (client: Client) => Promise<Response>): Promise<Response> {
+    try {
+      await using client = await connectTo(this);
+      return await work(client);
+    } catch (error) {
+      if (error instanceof CallboardError) return failureOf(error);
+      throw error;
+    }
+  }
+
+  async #http(method: string, url: string, body?: object): Promise<Response> {
     const headers = {
       ...(this.login && { authorization: `Basic ${btoa(`${this.login.user}:${this.login.password}`)}` }),
       ...(body && { 'content-type': 'application/json' }),
     };
     try {
       const request = { method, headers, ...(body && { body: JSON.stringify(body) }) };
-      const response = await fetch(`${this.adminUrl}/api/v1${path}`, request);
+      const response = await fetch(url, request);
       const text = await response.text();
       if (response.ok) return { status: 'done', text, json: lastJson(text) };
       return { status: response.status < 500 ? 'refused' : 'unknown', text };

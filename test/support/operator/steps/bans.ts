@@ -18,7 +18,13 @@ async function whileBanned(operator: Operator, name: Role, meanwhile: () => Prom
   if (!isBanned) return;
   await meanwhile();
   await sleep(BAN_MS);
-  await operator.run({ cli: `ban remove ${name} --type user`, api: ['DELETE', `/bans?type=user&name=${name}`] });
+  const ban = { type: 'user', name } as const;
+  await operator.run({
+    cli: `ban remove ${name} --type user`,
+    api: ['DELETE', `/bans?type=user&name=${name}`],
+    client: [`unban(${JSON.stringify(ban)})`, (_admin, options, client) => client.access().unban(ban, options)],
+    bare: [`alterBan ${name} until 0`, () => [{ call: 'alterBan', ban: { ...ban, until: 0 } }]],
+  });
 }
 
 export const BAN_ACTIONS: readonly Action[] = [

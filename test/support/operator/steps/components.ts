@@ -24,7 +24,16 @@ export async function setRemoved(operator: Operator, consumer: Consumer, isRemov
   }
   const isDone = await operator.run(
     isRemoved
-      ? { cli: `plugin remove ${name} --timeout 2min`, api: ['DELETE', `/plugins/${name}`] }
+      ? {
+          cli: `plugin remove ${name} --timeout 2min`,
+          api: ['DELETE', `/plugins/${name}`],
+          client: [
+            `changePlugin('${name}', 'remove')`,
+            (admin, options) => admin.changePlugin(name, 'remove', options),
+          ],
+          bare: [`plugins remove ${name}`, () => [{ call: 'plugins', action: 'remove', name }]],
+          hasPreview: true,
+        }
       : { cli: `plugin add ${name}.ts --timeout 2min`, api: ['POST', '/plugins', { file: `${name}.ts` }] },
   );
   if (!isDone) return;

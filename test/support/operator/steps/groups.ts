@@ -1,4 +1,5 @@
 /** Steps on consumer groups, including those of plugins and connectors. */
+import { groupDeletion, groupReset } from '../commands.ts';
 import type { Consumer } from '../consumers.ts';
 import { ALL, inTopic } from '../ledger.ts';
 import type { Operator } from '../operator.ts';
@@ -24,22 +25,7 @@ export const GROUP_ACTIONS: readonly Action[] = [
       const group = consumer.group as string;
       const topic = drawn.endsWith('.repartition') ? drawn : source;
       const to = pick('begin' as const, 'begin' as const, 'end' as const);
-      const offsets = await operator.app.client
-        .admin()
-        .offsets(topic, to)
-        .catch(() => undefined);
-      if (offsets === undefined) return;
-      const partitionOffsets = offsets.map(({ partition, offset }) => ({ partition, offset: BigInt(offset) }));
-      const isDone = await operator.run({
-        cli: `group reset ${group} --topic ${topic} --to ${to === 'end' ? 'end' : 'beginning'}`,
-        api: ['POST', `/groups/${group}/reset`, { topic, to }],
-        kafka: [
-          `kafka-consumer-groups.sh --reset-offsets --execute --group ${group} --topic ${topic} --to-${to === 'end' ? 'latest' : 'earliest'}`,
-          (admin) => admin.alterConsumerGroupOffsets({ groupId: group, topics: [{ name: topic, partitionOffsets }] }),
-        ],
-        hasPreview: true,
-      });
-      if (!isDone) return;
+      if (!(await operator.run(await groupReset(operator.app, group, topic, to)))) return;
       if (to === 'end' && topic === source) operator.drops(consumer, inTopic(source));
       else if (to === 'end') operator.mayDrop(consumer);
       else if (topic === source) operator.replays(consumer, topic);
@@ -51,17 +37,7 @@ export const GROUP_ACTIONS: readonly Action[] = [
     covers: ['group delete', 'DELETE /groups/{}'],
     fits: hasGroup,
     async run(operator, { consumer }) {
-      const group = consumer.group as string;
-      const isDone = await operator.run({
-        cli: `group delete ${group}`,
-        api: ['DELETE', `/groups/${group}`],
-        kafka: [
-          `kafka-consumer-groups.sh --delete --group ${group}`,
-          (admin) => admin.deleteGroups({ groups: [group] }),
-        ],
-        hasPreview: true,
-      });
-      if (isDone) offsetsDeleted(operator, consumer);
+      if (await operator.run(groupDeletion(consumer.group as string))) offsetsDeleted(operator, consumer);
     },
   },
   {

@@ -1,8 +1,20 @@
 /** Steps on queues, jobs, dead letters, delayed messages, MQTT sessions and AMQP queues. */
+import { parseHandle, type ScheduleHandle } from '../../../../src/model/queues/schedule.ts';
+import {
+  amqpRemoval,
+  deadLetterDiscard,
+  queueCleaning,
+  queueDeletion,
+  queuePurge,
+  queueReset,
+  topicOf,
+} from '../commands.ts';
 import { type Consumer, isQueue } from '../consumers.ts';
 import { idIn, type Selection } from '../ledger.ts';
-import type { Operator } from '../operator.ts';
+import type { Forms, Operator } from '../operator.ts';
 import type { Action } from './action.ts';
+
+const VERBS = ['cancel', 'remove', 'retry'] as const;
 
 const hasDeadLetters = ({ deadLetters }: Consumer): boolean => deadLetters !== undefined;
 const isSpecial: Selection = ({ needsOperator }) => needsOperator;
@@ -70,11 +82,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     covers: ['queue purge', 'POST /queues/{}/purge'],
     fits: isQueue,
     async run(operator, { consumer }) {
-      const { name } = consumer;
-      if (
-        await operator.run({ cli: `queue purge ${name}`, api: ['POST', `/queues/${name}/purge`, {}], hasPreview: true })
-      )
-        operator.drops(consumer);
+      if (await operator.run(queuePurge(consumer.name))) operator.drops(consumer);
     },
   },
   {
@@ -84,11 +92,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: isQueue,
     async run(operator, { consumer, source: topic, pick }) {
       const to = pick('begin', 'begin', 'end');
-      const isDone = await operator.run({
-        cli: `queue reset ${consumer.name} --topic ${topic} --to ${to === 'end' ? 'end' : 'beginning'}`,
-        api: ['POST', `/queues/${consumer.name}/reset`, { topic, to }],
-        hasPreview: true,
-      });
+      const isDone = await operator.run(queueReset(consumer.name, topic, to));
       if (isDone && to === 'end') operator.drops(consumer);
       else if (isDone) operator.replays(consumer, topic);
     },
@@ -98,9 +102,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     covers: ['queue delete', 'DELETE /queues/{}'],
     fits: isQueue,
     async run(operator, { consumer }) {
-      const { name } = consumer;
-      if (await operator.run({ cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`], hasPreview: true }))
-        queueDeleted(operator, consumer);
+      if (await operator.run(queueDeletion(consumer.name))) queueDeleted(operator, consumer);
     },
   },
   {
@@ -108,23 +110,19 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     covers: ['queue clean', 'POST /queues/{}/clean'],
     fits: isQueue,
     async run(operator, { consumer, pick }) {
-      const [{ name }, state] = [consumer, pick('waiting', 'failed', 'completed')];
-      const isDone = await operator.run({
-        cli: `queue clean ${name} --state ${state}`,
-        api: ['POST', `/queues/${name}/clean`, { state }],
-        hasPreview: true,
-      });
+      const state = pick('waiting', 'failed', 'completed');
+      const isDone = await operator.run(queueCleaning(consumer.name, state));
       if (isDone && state === 'waiting') operator.mayDrop(consumer);
       if (isDone && state === 'failed') operator.mayDrop(consumer, isSpecial);
     },
   },
   {
     name: "change one of a queue's messages",
-    covers: ['cancel', 'remove', 'retry'].flatMap((verb) => [`queue ${verb}`, `POST /queues/{}/message/${verb}`]),
+    covers: VERBS.flatMap((verb) => [`queue ${verb}`, `POST /queues/{}/message/${verb}`]),
     weight: 2,
     fits: isQueue,
     async run(operator, { consumer, pick }) {
-      const [{ name }, verb, state] = [consumer, pick('cancel', 'remove', 'retry'), pick('waiting', 'failed')];
+      const [{ name }, verb, state] = [consumer, pick(...VERBS), pick('waiting', 'failed')];
       const { json } = await operator.app.site.cli([
         'queue',
         'messages',
@@ -140,7 +138,13 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       const isDone = await operator.run({
         cli: `queue ${verb} ${name} ${found.id}`,
         api: ['POST', `/queues/${name}/message/${verb}`, { id: found.id }],
-        hasPreview: verb !== 'retry',
+        ...(verb !== 'retry' && {
+          client: [
+            `queues.messages.${verb}('${name}', '${found.id}')`,
+            (admin, options) => admin.queues.messages[verb](name, found.id, options),
+          ],
+          hasPreview: true,
+        }),
       });
       const { id: _, ...content } = found;
       if (isDone && verb !== 'retry')
@@ -166,10 +170,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     covers: ['dlq delete', 'POST /dead-letters/{}/discard'],
     fits: hasDeadLetters,
     async run(operator, { consumer }) {
-      const name = consumer.deadLetters;
-      const api = ['POST', `/dead-letters/${name}/discard`, {}] as const;
-      if (await operator.run({ cli: `dlq delete ${name} --all`, api, hasPreview: true }))
-        operator.mayDrop(consumer, isSpecial);
+      if (await operator.run(deadLetterDiscard(consumer))) operator.mayDrop(consumer, isSpecial);
     },
   },
   {
@@ -182,13 +183,25 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       const last = (await scheduled.list({ topic: 'reminders' }).catch(() => [])).at(-1);
       if (last === undefined) return;
       const path = `/scheduled/${last.handle}`;
+      const cancellation: Forms = {
+        cli: `scheduled cancel ${last.handle}`,
+        api: ['DELETE', path],
+        client: [
+          `scheduled.cancel('${last.handle}')`,
+          (admin, options) => admin.scheduled.cancel(last.handle, options),
+        ],
+        bare: [
+          `cancelScheduled ${last.handle}`,
+          () => [{ call: 'cancelScheduled', ...(parseHandle(last.handle) as ScheduleHandle) }],
+        ],
+        hasPreview: true,
+      };
       if (pick(true, false))
         await operator.run({
           cli: `scheduled reschedule ${last.handle} --delay 1`,
           api: ['PATCH', path, { delayMs: 1 }],
         });
-      else if (await operator.run({ cli: `scheduled cancel ${last.handle}`, api: ['DELETE', path] }))
-        operator.mayDrop(consumer, withValue(last.value));
+      else if (await operator.run(cancellation)) operator.mayDrop(consumer, withValue(last.value));
     },
   },
   {
@@ -197,12 +210,24 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     weight: 0.5,
     run: (operator, { topic, pick }) =>
       operator.run(
-        pick(
+        pick<Forms>(
           {
             cli: `repeat set ${topic} daily {} --every 1d`,
             api: ['POST', '/repeats', { topic, name: 'daily', everyMs: 86_400_000, message: { value: '{}' } }],
           },
-          { cli: `repeat remove ${topic} daily`, api: ['DELETE', `/repeats?topic=${topic}&name=daily`] },
+          {
+            cli: `repeat remove ${topic} daily`,
+            api: ['DELETE', `/repeats?topic=${topic}&name=daily`],
+            client: [
+              `repeats.remove('${topic}', 'daily')`,
+              (admin, options) => admin.repeats.remove(topic, 'daily', options),
+            ],
+            bare: [
+              `removeRepeat ${topic} daily`,
+              async (client) => [{ call: 'removeRepeat', topic: (await topicOf(client, topic)).id, name: 'daily' }],
+            ],
+            hasPreview: true,
+          },
         ),
       ),
   },
@@ -213,8 +238,13 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: ({ kind }) => kind === 'mqtt',
     async run(operator, { consumer }) {
       const { name } = consumer;
-      const api = ['DELETE', `/mqtt/sessions/${name}`] as const;
-      if (!(await operator.run({ cli: `mqtt session delete ${name}`, api, hasPreview: true }))) return;
+      const isDone = await operator.run({
+        cli: `mqtt session delete ${name}`,
+        api: ['DELETE', `/mqtt/sessions/${name}`],
+        bare: [`deleteMqttSession ${name}`, () => [{ call: 'deleteMqttSession', clientId: name }]],
+        hasPreview: true,
+      });
+      if (!isDone) return;
       operator.drops(consumer);
       operator.app.conditionOf(consumer).isDetached = true;
     },
@@ -224,7 +254,12 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     covers: ['mqtt retained delete', 'DELETE /mqtt/retained'],
     fits: ({ kind }) => kind === 'mqtt',
     run: (operator) =>
-      operator.run({ cli: 'mqtt retained delete #', api: ['DELETE', '/mqtt/retained?filter=%23'], hasPreview: true }),
+      operator.run({
+        cli: 'mqtt retained delete #',
+        api: ['DELETE', '/mqtt/retained?filter=%23'],
+        bare: ['deleteMqttRetained #', () => [{ call: 'deleteMqttRetained', filter: '#' }]],
+        hasPreview: true,
+      }),
   },
   {
     name: 'purge an AMQP queue',
@@ -233,8 +268,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     fits: ({ kind }) => kind === 'amqp',
     async run(operator, { consumer }) {
       await operator.run({ api: ['POST', `/amqp/queue/peek?name=${consumer.name}`, { count: 3 }] });
-      if (await operator.run({ api: ['POST', `/amqp/queue/purge?name=${consumer.name}`, {}] }))
-        operator.mayDrop(consumer);
+      if (await operator.run(amqpRemoval('purge', consumer.name))) operator.mayDrop(consumer);
     },
   },
   {
@@ -243,8 +277,8 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     weight: 2,
     fits: ({ kind }) => kind === 'amqp',
     async run(operator, { consumer, source, pick }) {
-      const path = pick(`/amqp/queue?name=${consumer.name}`, `/amqp/exchange?name=${source}`);
-      if (await operator.run({ api: ['DELETE', path] })) operator.app.conditionOf(consumer).isDetached = true;
+      const forms = pick(amqpRemoval('deleteQueue', consumer.name), amqpRemoval('deleteExchange', source));
+      if (await operator.run(forms)) operator.app.conditionOf(consumer).isDetached = true;
     },
   },
 ];

@@ -3,6 +3,13 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { IDLE_KEY, KEYS } from '../application.ts';
 import {
+  DEFAULT_RETENTION,
+  recordsDeletion,
+  SHORT_DEFAULT_RETENTION,
+  shortRetention,
+  topicDeletion,
+} from '../commands.ts';
+import {
   type Consumer,
   consumerNamed,
   isComponent,
@@ -43,8 +50,8 @@ function tamperedWith(operator: Operator, topic: string): void {
   else operator.mayDrop(owner);
 }
 
-function recordsDeleted(operator: Operator, topic: string, isReported = false): void {
-  if (isReported && topic in TOPICS) operator.empties(topic);
+export function recordsDeleted(operator: Operator, topic: string): void {
+  if (topic in TOPICS) operator.empties(topic);
   operator.app.ledger.forget(topic);
   for (const reader of readersOf(topic)) operator.mayDrop(reader, inTopic(topic));
   tamperedWith(operator, topic);
@@ -86,27 +93,21 @@ async function sendInOrder({ app }: Operator, topic: string, lastByKey: Map<stri
   if (topic in TOPICS) await Promise.all(KEYS.map(sendTo));
 }
 
-export const alterTopic = (operator: Operator, topic: string, settings: object, hasPreview = false) =>
+export const alterTopic = (operator: Operator, topic: string, settings: object) =>
   operator.run({
     cli: ['topic', 'alter', topic, ...setFlags(settings)],
     api: ['PATCH', `/topics/${topic}`, { settings }],
-    hasPreview,
   });
 
 async function deleteTopic(operator: Operator, topic: string): Promise<boolean> {
-  const isDone = await operator.run({
-    cli: `topic delete ${topic} --yes`,
-    api: ['DELETE', `/topics/${topic}`],
-    kafka: [`kafka-topics.sh --delete --topic ${topic}`, (admin) => admin.deleteTopics({ topics: [topic] })],
-    hasPreview: true,
-  });
+  const isDone = await operator.run(topicDeletion(topic));
   if (isDone) topicDeleted(operator, topic);
   return isDone;
 }
 
 export function topicDeleted(operator: Operator, topic: string): void {
   operator.app.topics.delete(topic);
-  recordsDeleted(operator, topic, true);
+  recordsDeleted(operator, topic);
   for (const reader of readersOf(topic)) {
     const condition = operator.app.conditionOf(reader);
     condition.mayLackOffsets = true;
@@ -245,15 +246,8 @@ export const TOPIC_ACTIONS: readonly Action[] = [
     covers: ['config set', 'config unset', 'PUT /settings/{}', 'DELETE /settings/{}'],
     async run(operator, { topic, pick }) {
       const isDefault = pick(false, false, true);
-      const key = 'topics.retentionMs';
-      const isDone = isDefault
-        ? await operator.run({
-            cli: `config set ${key} 7`,
-            api: ['PUT', `/settings/${key}`, { value: 7 }],
-            hasPreview: true,
-          })
-        : await alterTopic(operator, topic, { retentionMs: 7 }, true);
-      if (!isDone) return;
+      const key = DEFAULT_RETENTION;
+      if (!(await operator.run(isDefault ? SHORT_DEFAULT_RETENTION : shortRetention(topic)))) return;
       if (!isDefault && topic in TOPICS && !keepsUnconsumed(topic)) checkExpiry(operator, topic);
       await sleep(1_200);
       if (isDefault) await operator.run({ cli: `config unset ${key}`, api: ['DELETE', `/settings/${key}`] });
@@ -266,17 +260,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
     name: 'delete records',
     covers: ['POST /topics/{}/empty'],
     async run(operator, { topic }) {
-      const length = operator.app.topics.get(topic);
-      if (length === undefined) return;
-      const partitions = Array.from({ length }, (_, partition) => ({ partition, offset: -1n }));
-      const typed = `kafka-delete-records.sh   # all records of ${topic}`;
-      if (
-        await operator.run({
-          kafka: [typed, (admin) => admin.deleteRecords({ topics: [{ name: topic, partitions }] })],
-          api: ['POST', `/topics/${topic}/empty`, {}],
-        })
-      )
-        recordsDeleted(operator, topic);
+      if (await operator.run(recordsDeletion(operator.app, topic))) recordsDeleted(operator, topic);
     },
   },
   {

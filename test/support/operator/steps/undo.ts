@@ -1,16 +1,35 @@
 /** Steps that make a mistake and take it back. An undone mistake is allowed no loss, whatever happens in between. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Impact } from '../../../../src/model/operations/impact.ts';
+import { type Impact, lossIn } from '../../../../src/model/operations/impact.ts';
 import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
+import {
+  amqpRemoval,
+  DEFAULT_RETENTION,
+  deadLetterDiscard,
+  groupDeletion,
+  groupReset,
+  queueCleaning,
+  queueDeletion,
+  queuePurge,
+  queueReset,
+  recordsDeletion,
+  SHORT_DEFAULT_RETENTION,
+  shortRetention,
+  topicDeletion,
+  topicEmptying,
+  undoChange,
+} from '../commands.ts';
 import { ALL_TOPICS, type Consumer, isComponent, isQueue, readersOf } from '../consumers.ts';
+import { impactIn } from '../impact.ts';
 import { inTopic } from '../ledger.ts';
-import type { Forms, Operator } from '../operator.ts';
+import { type Forms, nameOf, type Operator } from '../operator.ts';
+import type { Response } from '../site.ts';
 import type { Action, Draw } from './action.ts';
 import { restartNode } from './events.ts';
 import { offsetsDeleted } from './groups.ts';
 import { queueDeleted } from './queues.ts';
-import { createTopic, holdsRecords, retentionApplied, topicDeleted } from './topics.ts';
+import { createTopic, holdsRecords, recordsDeleted, retentionApplied, topicDeleted } from './topics.ts';
 
 interface Mistake {
   readonly forms: Forms;
@@ -20,6 +39,8 @@ interface Mistake {
   final(): unknown;
 }
 
+/** Kafka's responses may have only a code. */
+const PROTECTED = /protected|POLICY_VIOLATION|TOPIC_DELETION_DISABLED/;
 const KEYS = ['k0', 'k1', 'k2', 'k3'];
 /** Long enough for retention to act, and for a standby to follow. */
 const FOLLOW_MS = { alone: 1_200, standby: 4_000 };
@@ -39,8 +60,16 @@ async function fillDisk(operator: Operator): Promise<void> {
   await until('room', async () => (await Promise.all(operator.app.site.nodes.map(hasRoom))).every(Boolean));
 }
 
-/** Runs the commands that an undo names for the consumers that have skipped messages, and excuses the others that it names. */
-async function followNotes(operator: Operator, { effects, notes }: Impact, topics: readonly string[]): Promise<void> {
+/**
+ * Runs the commands that an undo names for the consumers that have skipped messages, and excuses the others that it names.
+ * @param isSpared whether the mistake itself must have left the consumer's messages alone.
+ */
+async function followNotes(
+  operator: Operator,
+  { effects, notes }: Impact,
+  topics: readonly string[],
+  isSpared: (reader: Consumer, topic: string) => boolean,
+): Promise<void> {
   const commands = [...notes.join().matchAll(/"callboard ((?:group|queue) reset (\S+) --topic (\S+) [^"]+)"/g)];
   for (const topic of topics)
     for (const reader of readersOf(topic)) {
@@ -48,8 +77,14 @@ async function followNotes(operator: Operator, { effects, notes }: Impact, topic
       const isNamed = effects.some(({ name, dropped }) => dropped > 0 && [reader.name, ''].includes(name));
       if (cli !== undefined) await operator.app.stopClient(reader);
       if (cli !== undefined && (await operator.plainly.run({ cli }))) operator.mayRepeat(reader, inTopic(topic));
-      else if (isNamed && !holdsRecords(operator, reader, topic)) operator.mayDrop(reader, inTopic(topic));
+      else if (isNamed && !isSpared(reader, topic)) operator.mayDrop(reader, inTopic(topic));
     }
+}
+
+/** Whether a dry run has shown a loss. In the CLI, a reset prints a row for each partition instead of an impact. */
+function showsLoss(preview: Response): boolean {
+  const impact = impactIn(preview);
+  return impact ? lossIn(impact) > 0 : Array.isArray(preview.json) && preview.json.some(({ dropped }) => dropped > 0);
 }
 
 /** Returns the impact of the undo, if there was one. */
@@ -58,29 +93,33 @@ async function makeAndUndo(operator: Operator, { pick }: Draw, mistake: Mistake)
   const { hasStandby } = app.site.layout;
   const before = await idsOf(operator);
   const maker = operator.hastily;
+  const preview = await maker.preview(mistake.forms);
   if (!(await maker.run(mistake.forms))) return undefined;
   const [id] = (await idsOf(operator)).filter((one) => !before.includes(one));
-  const offered = (maker.response.json as { impact?: Impact } | undefined)?.impact?.undo?.id;
-  if (offered !== undefined && offered !== id) app.report('wrong impact', 'undo list', `it lacks ${offered}`);
+  const impact = impactIn(maker.response);
+  const offered = impact?.undo?.id;
+  if (id === undefined && maker.response.status === 'done' && showsLoss(impact ? maker.response : preview))
+    app.report('missing', nameOf(mistake.forms), 'it has dropped messages, and kept nothing to undo that');
+  else if (impact !== undefined && (offered !== undefined || lossIn(impact) > 0) && offered !== id)
+    app.report('wrong impact', nameOf(mistake.forms), `it offers the undo ${offered}, and the list has ${id}`);
   await mistake.meanwhile?.();
   await sleep(hasStandby ? FOLLOW_MS.standby : FOLLOW_MS.alone);
   // A final deletion would have to be made at both sites.
   const event = pick('none', 'none', 'crash', 'crash', 'restart', ...(hasStandby ? [] : ['full disk', 'forget']));
   if (event === 'crash' || event === 'restart') await restartNode(operator, pick(...app.site.nodes), event === 'crash');
   if (event === 'full disk') await fillDisk(operator.plainly);
-  if (event === 'forget' && id)
-    await operator.hastily.run({ cli: `undo forget ${id}`, api: ['DELETE', `/undo/${id}`] });
+  if (event === 'forget' && id) await operator.hastily.run(undoChange('forget', id));
 
   const isKept = id !== undefined && (await idsOf(operator)).includes(id);
   if (id !== undefined && !isKept && event !== 'full disk' && event !== 'forget')
     app.report('missing', `undo ${id}`, 'its entry was given up without a reason');
   if (!isKept) return void (await mistake.final());
   const undoer = operator.hastily;
-  await undoer.run({ cli: `undo apply ${id} --timeout 2min`, api: ['POST', `/undo/${id}/apply`, {}] });
-  const { status, text, json } = undoer.response;
+  await undoer.run(undoChange('apply', id));
+  const { status, text } = undoer.response;
   if (status === 'refused') app.report('failed', `undo apply ${id}`, text);
   if ((await idsOf(operator)).includes(id)) app.report('failed', `undo apply ${id}`, 'its entry is still listed');
-  return (json as { impact?: Impact } | undefined)?.impact;
+  return impactIn(undoer.response);
 }
 
 /** A group changes only while nothing consumes in it. */
@@ -100,6 +139,23 @@ async function leaveBacklog({ app }: Operator, consumer: Consumer, source: strin
   for (const key of [undefined, ...KEYS]) await app.send(source, key);
 }
 
+/** Returns whether the setting was changed. An AMQP queue gets it from a policy. */
+function setProtected({ plainly }: Operator, { kind, name }: Consumer, topic: string, isOn: boolean): Promise<boolean> {
+  const policy = { pattern: `^${name}$`, definition: { protected: isOn } };
+  if (kind === 'amqp') return plainly.run({ rabbitmq: ['PUT', '/policies/%2F/guard', policy] });
+  const subject = kind === 'queue' || kind === 'jobs' ? `queue alter ${name}` : `topic alter ${topic}`;
+  return plainly.run({ cli: `${subject} --set protected=${isOn}` });
+}
+
+/** A queue's protection extends to the records that it still needs. */
+function forbiddenCommands({ app }: Operator, { kind, name }: Consumer, topic: string): Forms[] {
+  const ofTopic = [topicDeletion(topic), recordsDeletion(app, topic)];
+  if (kind === 'amqp') return [...ofTopic, amqpRemoval('purge', name), amqpRemoval('deleteQueue', name)];
+  const ofQueue = [...ofTopic, queuePurge(name), queueDeletion(name), queueCleaning(name, 'waiting')];
+  if (kind === 'queue') return [...ofQueue, queueReset(name, topic, 'end')];
+  return kind === 'jobs' ? ofQueue : [...ofTopic, shortRetention(topic)];
+}
+
 export const UNDO_ACTIONS: readonly Action[] = [
   {
     name: 'delete a topic and undo that',
@@ -112,11 +168,7 @@ export const UNDO_ACTIONS: readonly Action[] = [
       await leaveBacklog(operator, consumer, topic);
       const firstNewer = app.ledger.size;
       await makeAndUndo(operator, draw, {
-        forms: {
-          cli: `topic delete ${topic} --yes`,
-          api: ['DELETE', `/topics/${topic}`],
-          kafka: [`kafka-topics.sh --delete --topic ${topic}`, (admin) => admin.deleteTopics({ topics: [topic] })],
-        },
+        forms: topicDeletion(topic),
         async meanwhile() {
           // kafkajs leaves its group when its topic is deleted.
           for (const reader of readersOf(topic)) if (reader.name === 'billing') await app.stopClient(reader);
@@ -135,16 +187,11 @@ export const UNDO_ACTIONS: readonly Action[] = [
     weight: 2,
     async run(operator, draw) {
       const { consumer, source: topic, pick } = draw;
-      const [isDefault, key] = [pick(false, false, true), 'topics.retentionMs'];
+      const [isDefault, key] = [pick(false, false, true), DEFAULT_RETENTION];
       const topics = isDefault ? ALL_TOPICS : [topic];
       await leaveBacklog(operator, consumer, topic);
       const impact = await makeAndUndo(operator, draw, {
-        forms: isDefault
-          ? { cli: `config set ${key} 7`, api: ['PUT', `/settings/${key}`, { value: 7 }] }
-          : {
-              cli: `topic alter ${topic} --set retentionMs=7`,
-              api: ['PATCH', `/topics/${topic}`, { settings: { retentionMs: 7 } }],
-            },
+        forms: isDefault ? SHORT_DEFAULT_RETENTION : shortRetention(topic),
         async final() {
           await operator.plainly.run({
             cli: isDefault ? `config unset ${key}` : `topic alter ${topic} --set retentionMs=7d`,
@@ -152,7 +199,22 @@ export const UNDO_ACTIONS: readonly Action[] = [
           for (const one of topics) retentionApplied(operator, one);
         },
       });
-      if (impact !== undefined) await followNotes(operator, impact, topics);
+      if (impact !== undefined)
+        await followNotes(operator, impact, topics, (reader, one) => holdsRecords(operator, reader, one));
+    },
+  },
+  {
+    name: 'empty a topic and undo that',
+    covers: [],
+    weight: 2,
+    async run(operator, draw) {
+      const { consumer, source: topic } = draw;
+      await leaveBacklog(operator, consumer, topic);
+      const impact = await makeAndUndo(operator, draw, {
+        forms: topicEmptying(topic),
+        final: () => recordsDeleted(operator.plainly, topic),
+      });
+      if (impact !== undefined) await followNotes(operator, impact, [topic], () => false);
     },
   },
   {
@@ -166,33 +228,18 @@ export const UNDO_ACTIONS: readonly Action[] = [
       const drops = () => operator.mayDrop(consumer);
       const meanwhile = () => operator.app.send(source);
       const ofAmqp: Mistake[] = [
-        { forms: { api: ['POST', `/amqp/queue/purge?name=${name}`, {}] }, meanwhile, final: drops },
+        { forms: amqpRemoval('purge', name), meanwhile, final: drops },
         {
-          forms: { api: ['DELETE', `/amqp/queue?name=${name}`] },
+          forms: amqpRemoval('deleteQueue', name),
           final: () => Object.assign(operator.app.conditionOf(consumer), { isDetached: true }),
         },
       ];
       const ofQueue: Mistake[] = [
-        { forms: { cli: `queue purge ${name}`, api: ['POST', `/queues/${name}/purge`, {}] }, meanwhile, final: drops },
-        {
-          forms: { cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`] },
-          final: () => queueDeleted(operator.plainly, consumer),
-        },
-        ...['waiting', 'failed'].map((state) => ({
-          forms: {
-            cli: `queue clean ${name} --state ${state}`,
-            api: ['POST', `/queues/${name}/clean`, { state }] as const,
-          },
-          meanwhile,
-          final: drops,
-        })),
-        {
-          forms: {
-            cli: `queue reset ${name} --topic ${source} --to end`,
-            api: ['POST', `/queues/${name}/reset`, { topic: source, to: 'end' }],
-          },
-          final: drops,
-        },
+        { forms: queuePurge(name), meanwhile, final: drops },
+        { forms: queueDeletion(name), final: () => queueDeleted(operator.plainly, consumer) },
+        { forms: queueCleaning(name, 'waiting'), meanwhile, final: drops },
+        { forms: queueCleaning(name, 'failed'), meanwhile, final: drops },
+        { forms: queueReset(name, source, 'end'), final: drops },
       ];
       await leaveBacklog(operator, consumer, source);
       await makeAndUndo(operator, draw, pick(...(isQueue(consumer) ? ofQueue : ofAmqp)));
@@ -205,10 +252,7 @@ export const UNDO_ACTIONS: readonly Action[] = [
     fits: ({ deadLetters }) => deadLetters !== undefined,
     run: (operator, draw) =>
       makeAndUndo(operator, draw, {
-        forms: {
-          cli: `dlq delete ${draw.consumer.deadLetters} --all`,
-          api: ['POST', `/dead-letters/${draw.consumer.deadLetters}/discard`, {}],
-        },
+        forms: deadLetterDiscard(draw.consumer),
         final: () => operator.mayDrop(draw.consumer, ({ needsOperator }) => needsOperator),
       }),
   },
@@ -220,51 +264,35 @@ export const UNDO_ACTIONS: readonly Action[] = [
     async run(operator, draw) {
       const { consumer, source: topic, pick } = draw;
       const group = consumer.group as string;
-      const reset = (to: 'begin' | 'end'): Mistake => ({
-        forms: {
-          cli: `group reset ${group} --topic ${topic} --to ${to === 'end' ? to : 'beginning'}`,
-          api: ['POST', `/groups/${group}/reset`, { topic, to }],
-        },
+      const reset = async (to: 'begin' | 'end'): Promise<Mistake> => ({
+        forms: await groupReset(operator.app, group, topic, to),
         final: () =>
           to === 'end' ? operator.mayDrop(consumer, inTopic(topic)) : operator.mayRepeat(consumer, inTopic(topic)),
       });
-      const deletion: Mistake = {
-        forms: {
-          cli: `group delete ${group}`,
-          api: ['DELETE', `/groups/${group}`],
-          kafka: [
-            `kafka-consumer-groups.sh --delete --group ${group}`,
-            (admin) => admin.deleteGroups({ groups: [group] }),
-          ],
-        },
-        final: () => offsetsDeleted(operator, consumer),
-      };
+      const deletion: Mistake = { forms: groupDeletion(group), final: () => offsetsDeleted(operator, consumer) };
       await whileIdle(operator, consumer, async () => {
         await leaveBacklog(operator, consumer, topic);
-        await makeAndUndo(operator, draw, pick(reset('begin'), reset('end'), deletion));
+        await makeAndUndo(operator, draw, pick(await reset('begin'), await reset('end'), deletion));
       });
     },
   },
   {
     name: 'try to empty something that is protected',
     covers: [],
+    weight: 2,
     async run(operator, { consumer, source: topic }) {
-      const { app } = operator;
-      const [noun, name] = isQueue(consumer) ? ['queue', consumer.name] : ['topic', topic];
-      const protect = (isOn: boolean) => operator.plainly.run({ cli: `${noun} alter ${name} --set protected=${isOn}` });
-      if (!(await app.send(topic, 'k0')) || !(await protect(true))) return;
-      const attempts: Forms[] = isQueue(consumer)
-        ? [{ cli: `queue purge ${name}` }, { cli: `queue delete ${name}`, api: ['DELETE', `/queues/${name}`] }]
-        : [
-            {
-              cli: `topic delete ${topic} --yes`,
-              api: ['DELETE', `/topics/${topic}`],
-              kafka: [`kafka-topics.sh --delete --topic ${topic}`, (admin) => admin.deleteTopics({ topics: [topic] })],
-            },
-          ];
-      for (const forms of attempts)
-        if (await operator.hastily.run(forms)) app.report('changed anyway', name, `${forms.cli} was not refused`);
-      await protect(false);
+      const { app, hastily } = operator;
+      await leaveBacklog(operator, consumer, topic);
+      if (app.conditionOf(consumer).isDetached || !(await app.send(topic, 'k0'))) return;
+      if (!(await setProtected(operator, consumer, topic, true))) return;
+      for (const forms of forbiddenCommands(operator, consumer, topic)) {
+        const preview = await hastily.preview(forms);
+        await hastily.run(forms);
+        for (const { status, text } of [preview, hastily.response])
+          if (status === 'done' || !PROTECTED.test(text))
+            app.report('changed anyway', nameOf(forms), `the protection did not refuse it or its dry run: ${text}`);
+      }
+      await setProtected(operator, consumer, topic, false);
     },
   },
 ];
