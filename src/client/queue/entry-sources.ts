@@ -112,7 +112,7 @@ async function resultSources(view: QueueView, state: 'completed' | 'cancelled', 
 
 export function resultsOf(view: QueueView, state: 'completed' | 'cancelled'): Promise<Topic | undefined> {
   if (view.isJobs) return view.results();
-  throw invalidOption(`queue ${view.name} is not a job queue, so it keeps no ${state} messages`);
+  throw invalidOption(`state is ${state}, but queue ${view.name} is not a job queue, so it keeps no such messages`);
 }
 
 async function finishedSource(
