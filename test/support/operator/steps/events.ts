@@ -32,7 +32,9 @@ export function mayRepeatUnsaved(operator: Operator): void {
 }
 
 export const untilInSync = (node: TestNode) =>
-  until('replicas in sync', async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok);
+  until('replicas in sync', async () => (await fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`)).ok, {
+    retryErrors: true,
+  });
 
 export async function restartNode(operator: Operator, node: TestNode, isKilled: boolean): Promise<void> {
   const { app } = operator;
