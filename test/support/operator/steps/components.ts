@@ -3,6 +3,12 @@ import { TABLES } from '../application.ts';
 import { type Consumer, isComponent, isConnector, isPlugin } from '../consumers.ts';
 import type { Forms, Operator } from '../operator.ts';
 import type { Action } from './action.ts';
+import { holdsRecords } from './topics.ts';
+
+/** Retention deletes the expired records that it has kept for a component, once no definition names their topic. */
+function releaseExpired(operator: Operator, consumer: Consumer): void {
+  operator.mayDrop(consumer, ({ message }) => !message.isStored && !holdsRecords(operator, consumer, message.topic));
+}
 
 export async function reloadConnectors(operator: Operator, change: string): Promise<void> {
   operator.note(`in the settings file, ${change}`);
@@ -14,12 +20,14 @@ export async function setSources(operator: Operator, connector: Consumer, source
   operator.app.conditionOf(connector).sources = sources;
   await reloadConnectors(operator, `let ${connector.name} read ${sources.join(' and ')}`);
   operator.noteAbsence(connector);
+  releaseExpired(operator, connector);
 }
 
 export async function setRemoved(operator: Operator, consumer: Consumer, isRemoved: boolean): Promise<void> {
   const { name } = consumer;
   if (isConnector(consumer)) {
     operator.setHold(consumer, 'removed', isRemoved);
+    if (isRemoved) releaseExpired(operator, consumer);
     return reloadConnectors(operator, `${isRemoved ? 'remove' : 'define'} the connector ${name}`);
   }
   const isDone = await operator.run(
@@ -39,6 +47,7 @@ export async function setRemoved(operator: Operator, consumer: Consumer, isRemov
   if (!isDone) return;
   operator.setHold(consumer, 'removed', isRemoved);
   operator.setHold(consumer, 'paused', false);
+  if (isRemoved) releaseExpired(operator, consumer);
 }
 
 const isHeldBy = (operator: Operator, consumer: Consumer, hold: 'paused' | 'removed'): boolean =>
