@@ -7,6 +7,7 @@ export const INTERNAL = [
   'node.runNode',
   'node.RunOptions',
   'client.CallboardError.from',
+  'client.Client.operate',
   'client.Consumer.stageOffsets',
 ];
 /** The pages on the native protocol and on the settings describe these. */

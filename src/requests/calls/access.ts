@@ -127,7 +127,13 @@ const rules = list(rule, RULES_PER_REQUEST_MAX);
 
 /** The security service answers these. */
 export const accountCalls = {
-  users: call({ kind: 71, effect: 'read', needs: onCluster('describe'), request: {}, reply: { users: many(user) } }),
+  users: call({
+    kind: 71,
+    effect: 'read',
+    needs: onCluster('describe'),
+    request: {},
+    reply: { users: many<UserDescription>(user) },
+  }),
   /** With `create`, the account must not exist yet. Otherwise it must exist. */
   alterUser: call({
     kind: 72,
@@ -211,7 +217,7 @@ export const accountCalls = {
       /** Set by a monitor, which searches only its own node. */
       isLocal: internal<true>(),
     },
-    reply: { entries: many(entry), more: optional(flag), missing: optional(many(missingNode)) },
+    reply: { entries: many<AuditEntry>(entry), more: optional(flag), missing: optional(many(missingNode)) },
   }),
 };
 

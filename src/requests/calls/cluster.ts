@@ -94,7 +94,7 @@ const moveStatus = structOf({
 });
 export interface MoveStatus extends TypeOf<typeof moveStatus> {}
 
-const moves = many(moveStatus);
+const moves = many<MoveStatus>(moveStatus);
 
 const quorum = structOf({
   controller: count,
@@ -118,13 +118,13 @@ const clusterStatus = structOf({
   /** Why the responding node is out of service. The rest of its answer may then be out of date. */
   outage: optional(anyString),
   /** Empty on a standalone node. */
-  nodes: many(nodeStatus),
-  groups: many(groupStatus),
+  nodes: many<NodeStatus>(nodeStatus),
+  groups: many<PartitionGroupStatus>(groupStatus),
   moves,
   /** Absent if moves are not throttled. */
   throttles: optional(many(struct<Omit<MoveThrottle, 'folders'>>(throttle))),
   /** Absent if no controller responded. */
-  quorum: optional(quorum),
+  quorum: optional<QuorumReport>(quorum),
   /** Without `quorum`: for how long the responding node has had no controller. The state is at least this old. */
   staleMs: optional(count),
   /** Without `quorum`: the running nodes that have no data. Those that are in `nodes` have lost it. */
@@ -193,7 +193,7 @@ export interface ActorStatus extends TypeOf<typeof actor> {}
 const shardTree = structOf({
   shard: count,
   /** At most 100 actors of each kind, the most troubled first. */
-  actors: many(actor),
+  actors: many<ActorStatus>(actor),
   kinds: many(structOf({ kind: anyString, count })),
   /** Set if the shard did not respond. */
   fault: optional(faultShape),
@@ -202,7 +202,7 @@ const shardTree = structOf({
 });
 export interface ShardTree extends TypeOf<typeof shardTree> {}
 
-const nodeTree = structOf({ node: count, name: anyString, shards: many(shardTree) });
+const nodeTree = structOf({ node: count, name: anyString, shards: many<ShardTree>(shardTree) });
 export interface NodeTree extends TypeOf<typeof nodeTree> {}
 
 // ---- routes
@@ -262,7 +262,7 @@ export const clusterCalls = {
     needs: onCluster('describe'),
     large: true,
     request: {},
-    reply: { nodes: many(nodeTree) },
+    reply: { nodes: many<NodeTree>(nodeTree) },
   }),
   routes: call({
     kind: 33,

@@ -49,7 +49,7 @@ export const undoCalls = {
       /** The present value of `undo.keepMs`. */
       keepMs: natural(),
       /** Newest first. For `apply` and `forget`, the one entry as it was. */
-      entries: list(undoable, 10_000),
+      entries: list<Undoable>(undoable, 10_000),
       offered: optional(anyString),
     },
   }),

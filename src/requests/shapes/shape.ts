@@ -62,7 +62,8 @@ export type ShapesOf<T> = {
 export type Fields = Readonly<Record<string, Shape<unknown> | OptionalShape<unknown> | InternalShape<unknown>>>;
 
 type FieldValue<S> = S extends Shape<infer T> | OptionalShape<infer T> | InternalShape<infer T> ? T : never;
-type Flat<T> = { [K in keyof T]: T[K] };
+/** The intersection makes editors and the API reference show the fields instead of this name. */
+type Flat<T> = { [K in keyof T]: T[K] } & {};
 /** The type of the maps that have these fields. */
 export type ValueOf<F> = Flat<
   { readonly [K in keyof F as F[K] extends Shape<unknown> ? K : never]: FieldValue<F[K]> } & {
