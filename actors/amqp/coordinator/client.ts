@@ -3,7 +3,7 @@
 import type { Address } from '../../../runtime/actor.ts';
 import { assert } from '../../../src/base/assert.ts';
 import { runAsOf } from '../../../src/core/access/indirect.ts';
-import type { Action, Principal, Right } from '../../../src/model/access/access.ts';
+import type { Action, AuditEvent, Principal, Right } from '../../../src/model/access/access.ts';
 import type { Cause } from '../../../src/model/activity/refusals.ts';
 import type { RecordOrigin } from '../../../src/model/components/plugins.ts';
 import { AmqpError } from '../../../src/protocols/amqp/errors.ts';
@@ -135,12 +135,16 @@ export class Client {
     host.init.requests.activity?.refused(this.principal.user, 'amqp', topic, cause);
   }
 
-  audit(operation: string, type: 'queue' | 'exchange', name: string, error?: string, action?: string): void {
+  audit(
+    operation: string,
+    type: 'queue' | 'exchange',
+    name: string,
+    facts?: Pick<AuditEvent, 'error' | 'action' | 'details'>,
+  ): void {
     this.environment.security.audit(this.principal, {
       operation: `amqp.${operation}`,
-      action,
       resource: { type, name: rightOn('describe', type, this.vhost.name, name).name },
-      error,
+      ...facts,
     });
   }
 

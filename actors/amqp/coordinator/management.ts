@@ -33,6 +33,7 @@ import { checkRemoval } from './topology.ts';
 import { storeEntry } from './undo.ts';
 
 type Respond<T = unknown> = (result: Result<T>) => void;
+type PolicyChange = AmqpChange & { readonly change: 'policy' | 'deletePolicy' };
 type Action<Name> = ManagementAction & { readonly action: Name };
 
 const CHANNEL = 1;
@@ -143,20 +144,28 @@ function execute(
   });
 }
 
+function changePolicy(client: Client, change: PolicyChange): boolean {
+  const resource = { type: 'policy', name: qualifiedName(client.vhost.name, change.name) };
+  const event = { operation: `amqp.${change.change}`, resource, details: change };
+  try {
+    const existed = storePolicy(client, change);
+    client.environment.security.audit(client.principal, event);
+    return existed;
+  } catch (thrown) {
+    const error = reasonOf(thrown).replyCode === 403 ? 'ACCESS_DENIED' : 'INVALID_REQUEST';
+    client.environment.security.audit(client.principal, { ...event, error });
+    throw thrown;
+  }
+}
+
 /** Policies need `alterConfigs` on the queue whose name is only the virtual host's prefix, or `alter` on the cluster. */
-function changePolicy(client: Client, change: AmqpChange & { change: 'policy' | 'deletePolicy' }): boolean {
+function storePolicy(client: Client, change: PolicyChange): boolean {
   const { vhost, principal, runAs, environment } = client;
   const { security } = environment;
   const { name, operator } = change;
-  const scope = policyScope(vhost.name);
   const denial = security.authorize(principal, 'alter', CLUSTER);
-  const refusal = denial && (operator ? denial : security.authorize(principal, 'alterConfigs', scope));
-  security.audit(principal, {
-    operation: `amqp.${change.change}`,
-    resource: { type: 'policy', name: qualifiedName(vhost.name, name) },
-    details: change,
-    error: refusal?.code,
-  });
+  const refusal =
+    denial && (operator ? denial : security.authorize(principal, 'alterConfigs', policyScope(vhost.name)));
   if (refusal) throw new AmqpError('ACCESS_REFUSED', refusal.message);
   const existed = vhost.policies.get(name, operator) !== undefined;
   const { change: kind, ...policy } = change;

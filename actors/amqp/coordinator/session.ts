@@ -197,10 +197,11 @@ export class Session {
       else if (!this.#redirects(command, respond)) this.#execute(command, respond);
     } catch (thrown) {
       const error = reasonOf(thrown);
-      if (command.op === 'topology' && error.replyCode === 403) {
+      if (command.op === 'topology' && (error.replyCode === 403 || /purge|delete/.test(command.method.name))) {
         const { method } = command;
-        if ('queue' in method) this.client.audit(method.name, 'queue', method.queue, 'ACCESS_DENIED');
-        else this.client.audit(method.name, 'exchange', method.exchange, 'ACCESS_DENIED');
+        const facts = { error: error.replyCode === 403 ? 'ACCESS_DENIED' : 'INVALID_REQUEST' };
+        if ('queue' in method) this.client.audit(method.name, 'queue', method.queue, facts);
+        else this.client.audit(method.name, 'exchange', method.exchange, facts);
       }
       // A passive declaration asks whether something exists. The connection counts the errors that close it.
       const isProbe = command.op === 'topology' && error.replyCode === 404 && 'passive' in command.method;

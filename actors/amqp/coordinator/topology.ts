@@ -318,7 +318,7 @@ function redeclareQueue(client: Client, existing: AmqpQueue, definition: QueueDe
     comparable({ ...current, args: merged }),
   );
   if (isProtected !== current.args['x-protected'])
-    client.audit('queue.declare', 'queue', name, undefined, isProtected ? 'set protection' : 'remove protection');
+    client.audit('queue.declare', 'queue', name, { action: isProtected ? 'set protection' : 'remove protection' });
   if ([...OPTIONAL_ON_REDECLARE, 'x-protected' as const].some((key) => merged[key] !== current.args[key]))
     vhost.redefineQueue(existing, merged, client.targetOf(null).topicName);
   const exchange = args['x-dead-letter-exchange'];
@@ -362,7 +362,7 @@ function deleteQueue(
   if (method.ifUnused && counts.consumers > 0)
     throw new AmqpError('PRECONDITION_FAILED', `${vhost.describe('queue', name)} in use`);
   vhost.deleteQueue(queue, undo);
-  if (queue.definition.durable) client.audit(method.name, 'queue', name);
+  if (queue.definition.durable) client.audit(method.name, 'queue', name, { details: { undo, dropped: counts.ready } });
   return { name: 'queue.delete-ok', messageCount: counts.ready };
 }
 
@@ -381,7 +381,10 @@ function purgeQueue(
   const messageCount = queue.handle?.purge() ?? (inspected?.queue === queue ? inspected.ready : undefined);
   if (messageCount === undefined) return { queue, action: 'purge' };
   client.primary.held.drop(method.queue);
-  if (queue.definition.durable) client.audit(method.name, 'queue', method.queue);
+  if (queue.definition.durable)
+    client.audit(method.name, 'queue', method.queue, {
+      details: { undo: messageCount > 0 ? undo : undefined, dropped: messageCount },
+    });
   return { name: 'queue.purge-ok', messageCount: messageCount + client.primary.withheld.drop('queue', method.queue) };
 }
 
