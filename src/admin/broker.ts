@@ -54,7 +54,6 @@ const MONITOR_SUFFIXES: Partial<Record<ControlRequest['call'] | MonitorQuery['ki
   groups: '.groups',
   describeGroup: '.groups',
   groupReadings: '.groups',
-  deleteRecords: '.records',
 };
 
 export class Broker {
@@ -83,10 +82,9 @@ export class Broker {
     at: Partial<ShardRef> = {},
   ): Promise<MonitorResults[Query['kind']]> {
     const suffix = MONITOR_SUFFIXES[query.kind === 'call' ? query.request.call : query.kind] ?? '';
-    const timeoutMs = query.kind === 'call' && query.request.call === 'deleteRecords' ? undefined : MONITOR_MS_MAX;
     type Response = { result: MonitorResults[Query['kind']] };
     return (
-      await this.ask<Response>(`monitor/${at.shard ?? 0}${suffix}`, { type: 'monitor', query }, at.node, timeoutMs)
+      await this.ask<Response>(`monitor/${at.shard ?? 0}${suffix}`, { type: 'monitor', query }, at.node, MONITOR_MS_MAX)
     ).result;
   }
 

@@ -6,7 +6,7 @@ import { impactUnknown, OPTIONAL_PREVIEW_MS, sumOfImpacts } from '../model/opera
 import { type Impact, SEEN_CHARS_MAX } from '../model/operations/impact.ts';
 import { newUndoId } from '../model/operations/undo.ts';
 import type { DestructiveCallName, ReplyOf, RequestOf } from '../requests/request.ts';
-import { CallboardError } from './errors.ts';
+import { CallboardError, invalidOption } from './errors.ts';
 import type { CallOptions, DryRunOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 
@@ -32,6 +32,8 @@ export class Operation {
 
   /** @param keeps whether the broker is to keep what the requests remove, in one undo entry. */
   constructor(connection: ReconnectingConnection, options: DestructiveOptions | undefined, keeps: boolean) {
+    if (options?.seen !== undefined && !/^([\w.]+=\d+(&|$))+$/.test(options.seen))
+      throw invalidOption('seen must be the value that a dry run has given');
     this.#connection = connection;
     this.#options = options ?? {};
     this.isDryRun = Boolean(options?.dryRun);

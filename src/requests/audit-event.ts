@@ -41,18 +41,20 @@ export function auditEventOf(
   context: Omit<AuditContext<Reply>, 'reply'>,
 ): AuditEvent {
   const { topicName } = context;
-  const { call: operation, principal: _, ...fields } = { principal: null, ...request };
+  // The reply tells whether anything is kept under the request's undo id.
+  const { call: operation, ...fields } = { ...request, principal: undefined, undo: undefined, seen: undefined };
   const succeeded = reply === null || reply.call === 'refused' ? undefined : reply;
   const own = rulesOf(request).audited?.(request, { ...context, reply: succeeded });
-  const impact = (succeeded as { impact?: Impact } | undefined)?.impact;
-  const outcome = { ...(impact && summaryOf(impact)), ...own?.outcome };
   const parts = (reply !== null && 'parts' in reply ? reply.parts : [reply]) as ({ fault?: Fault } | null)[];
+  const error = parts.every((part) => part?.fault) ? parts[0]?.fault?.code : undefined;
+  const impact = error === undefined && (succeeded as { impact?: Impact } | undefined)?.impact;
+  const outcome = { ...(impact && summaryOf(impact)), ...own?.outcome };
   return {
     operation,
     action: own?.action ?? ('action' in request ? request.action : undefined),
     resource: resourceOf(own?.subject ?? defaultSubject(request, topicName)),
     // The outcome comes first, because long details are cut off. It also overrides a field of the same name.
     details: withTopicNames({ ...outcome, ...fields, ...own?.redacted, ...outcome }, topicName),
-    error: parts.every((part) => part?.fault) ? parts[0]?.fault?.code : undefined,
+    error,
   };
 }

@@ -15,6 +15,7 @@ import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts'
 import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
 import { deadLettersIn } from '../../../src/model/topics/holders.ts';
 import { isCompacted, type Topic, type TopicSettings, waitsFor } from '../../../src/model/topics/topic.ts';
+import { picked } from '../../../src/model/topics/topic-defaults.ts';
 import { topicLosses } from '../../../src/model/topics/topic-losses.ts';
 import type { Task } from '../../messaging/task.ts';
 import { lengthOf, type Measured, type Survey } from './survey.ts';
@@ -41,6 +42,12 @@ export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): T
   yield* noteErasure(survey, lowered);
   const topics = [...lowered.keys()];
   const partitions = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
+  // A protected queue is also safe from a change that would take its messages later.
+  const exposed = topics.filter(
+    (one) => survey.mayFeedProtected(one) && exposes(one, lowered.get(one) as TopicSettings),
+  );
+  const atRisk = partitions.filter((part) => exposed.some(({ id }) => id === part.topic));
+  if (lengthOf(atRisk) > 0) yield* survey.consumers(exposed, atRisk, true);
   const topicsWith = (spans: readonly OffsetSpan[]): Topic[] => {
     const ids = new Set(spans.map(({ topic }) => topic));
     return topics.filter(({ id }) => ids.has(id));
@@ -69,6 +76,13 @@ export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): T
   if (lengthOf(partitions) > 0 && [...lowered].some(compacts))
     survey.note('The messages that compaction will remove are not counted.');
   return impactOf(survey, lengthOf(spans));
+}
+
+/** Whether a change can delete unfinished messages. Retention by age waits for them, unless it waits for no consumer. */
+function exposes({ settings }: Topic, after: TopicSettings): boolean {
+  const harmless = picked(after, ['retentionMs', 'eraseWithinMs', 'archiveRetentionMs', 'archiveRetentionBytes']);
+  const sizeLimit = waitsFor(after) === 'all' && { retentionBytes: after.retentionBytes };
+  return waitsFor(after) === 'none' || topicLosses({ ...settings, ...harmless, ...sizeLimit }, after).length > 0;
 }
 
 /** Dead letters that have never been listed have no queue, and are all needed. */

@@ -2,8 +2,8 @@
 
 import { componentsOf } from '../../../src/model/components/components.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
-import { type Consumer, dropping, NO_IMPACT } from '../../../src/model/operations/impact.ts';
-import { countText } from '../../../src/model/operations/impact-text.ts';
+import { type Consumer, dropping, NO_IMPACT, seenAt } from '../../../src/model/operations/impact.ts';
+import { countText, notSeen } from '../../../src/model/operations/impact-text.ts';
 import { queueProtection } from '../../../src/model/operations/protection.ts';
 import { JOBS_PER_REQUEST_MAX } from '../../../src/model/queues/job.ts';
 import { listsResults } from '../../../src/model/queues/kept-jobs.ts';
@@ -17,7 +17,7 @@ import { namedQueueCall } from '../named-queues/calls.ts';
 import { offsets } from '../partitions.ts';
 import { queueCall } from '../queues.ts';
 import { handle, handlerOf, type RequestContext } from '../request-context.ts';
-import type { Counted, Destructions } from './sequence.ts';
+import { type Counted, type Destructions, markOf } from './sequence.ts';
 
 type OfPart = { readonly queue: QueueRef };
 
@@ -68,10 +68,7 @@ export const QUEUES = {
   purgeQueue: {
     guard: unlessProtected('it cannot be purged'),
     check: queueCall,
-    *count(context, { queue }) {
-      const described = yield* handle(context, queueCall, { call: 'describeQueue', queue });
-      return described.ok ? ok({ count: waitingIn(described.value.report) }) : described;
-    },
+    count: countPurge,
     countReply: (context, request, { count }) => done(removed(context, request, count)),
     keeps: 'always',
     apply: queueCall,
@@ -128,6 +125,20 @@ function* checkChange(
 function* countUnfinished(context: RequestContext, queue: QueueRef, among: readonly number[]): Task<Result<number>> {
   const reply = yield* handle(context, queueCall, { call: 'browseQueue', queue, from: 0, messagesMax: 1, among });
   return reply.ok ? ok(reply.value.count ?? 0) : reply;
+}
+
+/** Workers may have finished the messages that a dry run has counted, so it also notes how many the queue has ever had. */
+function* countPurge(context: RequestContext, { queue, seen }: RequestOf<'purgeQueue'>): Counted<'purgeQueue'> {
+  const described = yield* handle(context, queueCall, { call: 'describeQueue', queue });
+  if (!described.ok) return described;
+  const { report } = described.value;
+  const { acked, deadLettered, dropped } = report.totals;
+  const arrived = unfinishedIn(report) + acked + deadLettered + dropped;
+  const name = markOf('arrived', queue);
+  const later = Math.min(waitingIn(report), arrived - (seenAt(seen, name) ?? arrived));
+  return later > 0
+    ? { ok: false, fault: notSeen(later) }
+    : ok({ count: waitingIn(report), seen: `${name}=${arrived}` });
 }
 
 function* countDeletion(context: RequestContext, { name }: RequestOf<'dropQueue'>): Counted<'dropQueue'> {

@@ -9,9 +9,10 @@
 
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import { impactUnknown } from '../../../src/model/operations/dependents.ts';
-import { type Impact, lossIn, moreThanSeen, NO_IMPACT, seenAt } from '../../../src/model/operations/impact.ts';
-import { messagesText } from '../../../src/model/operations/impact-text.ts';
+import { type Impact, lossIn, NO_IMPACT, seenAt } from '../../../src/model/operations/impact.ts';
+import { notSeen } from '../../../src/model/operations/impact-text.ts';
 import { lifetimeOf, newUndoId, undoEntry } from '../../../src/model/operations/undo.ts';
+import type { QueueRef } from '../../../src/model/queues/queue.ts';
 import {
   type DestructiveCallName,
   effectOf,
@@ -71,6 +72,10 @@ export function* destroy(context: RequestContext, request: Request, steps: Steps
   return ok(undo === undefined ? reply : { ...reply, impact: yield* withUndo(context, undo, reply.impact) });
 }
 
+/** The name of a number in `seen`. The parts of a queue have a request each. */
+export const markOf = (name: string, queue: QueueRef | undefined): string =>
+  queue !== undefined && 'topic' in queue ? `${name}.${queue.topic}.${queue.partition}` : name;
+
 /** A dry run tells what it has seen. Given that, it is refused if the request would now drop more. */
 function* dryRun(context: RequestContext, request: Request, steps: Steps): Task<Result<Reply>> {
   const validation = { ...request, validateOnly: true };
@@ -79,12 +84,10 @@ function* dryRun(context: RequestContext, request: Request, steps: Steps): Task<
   const counted = yield* count(context, validation, steps);
   if (!counted.ok) return counted;
   const reply = yield* withImpact(context, validation, steps, { ...checked.value, ...counted.value } as Reply);
-  // The parts of a queue have a request each.
-  const part = 'queue' in request && 'topic' in request.queue && request.queue;
-  const name = part ? `loss.${part.topic}.${part.partition}` : 'loss';
+  const name = markOf('loss', 'queue' in request ? request.queue : undefined);
   const loss = lossIn(reply.impact);
   const excess = loss - (seenAt(request.seen, name) ?? loss);
-  if (excess > 0) return { ok: false, fault: moreThanSeen(messagesText(excess)) };
+  if (excess > 0) return { ok: false, fault: notSeen(excess) };
   return ok({ ...reply, seen: [`${name}=${loss}`, reply.seen].filter(Boolean).join('&') });
 }
 

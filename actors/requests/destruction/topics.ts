@@ -5,9 +5,11 @@ import { mayBeOwned } from '../../../src/model/components/components.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
-import { droppedFor, handlesMessages, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
-import { type Impact, seenAt } from '../../../src/model/operations/impact.ts';
+import { droppedFor, handlesMessages, NO_ANSWER, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
+import { type Effect, type Impact, seenAt } from '../../../src/model/operations/impact.ts';
+import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
 import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/undo.ts';
+import { definitionOf } from '../../../src/model/queues/named-queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -38,7 +40,7 @@ export const TOPICS = {
   alterTopic: { check: changeTopic, count: ofAlteration, keeps: 'always', apply: changeTopic },
   alterSettings: { check: alterSettings, count: ofSettings, keeps: 'always', apply: alterSettings },
   alterDefaults: { check: alterDefaults, count: ofDefaults, keeps: 'always', apply: alterDefaults },
-  emptyTopic: { check: handlerOf(checkEmptying), count: countEmptying, keeps: 'always', apply: handlerOf(empty) },
+  emptyTopic: { check: handlerOf(checkEmptying), keeps: 'always', apply: handlerOf(empty) },
   // Kafka Streams trims its own topics all the time, so nothing is kept.
   deleteRecords: { check: deleteRecords, count: countTrimming, keeps: 'never', apply: deleteRecords },
 } satisfies Destructions;
@@ -67,31 +69,6 @@ function* lossOf(survey: Survey, topics: Topic[], spans: readonly OffsetSpan[]):
   return survey.unlessProtected({ deleted: lengthOf(spans), effects, notes });
 }
 
-/** The records that an emptying takes: those that its dry run has seen, or else all. */
-function* recordsOf(context: RequestContext, { name, seen }: Emptying): Task<Result<[Topic, Measured[]]>> {
-  const topic = yield* topicNamed(context, name);
-  if (!topic.ok) return topic;
-  const spans = yield* new Survey(context).measure([topic.value]);
-  if (spans.length < topic.value.partitions.length)
-    return failed('UNAVAILABLE', `some partitions of ${name} did not answer`);
-  return ok([topic.value, spans.map((span) => upTo(span, seenAt(seen, `end.${span.log}`) ?? span.end))]);
-}
-
-const isKept = (context: RequestContext, topic: Topic): boolean =>
-  keepMsOf(context) > 0 && canKeep((name) => context.metadata.topic(name), topic, topic.settings);
-
-function* countEmptying(context: RequestContext, request: Emptying): Counted<'emptyTopic'> {
-  const records = yield* recordsOf(context, request);
-  if (!records.ok) return records;
-  const [topic, spans] = records.value;
-  const loss = yield* lossOf(new Survey(context), [topic], spans);
-  if (!loss.ok) return loss;
-  const { impact } = loss.value;
-  const notes = [...impact.notes, ...(isKept(context, topic) ? [] : [FINAL]), LATER_MESSAGES];
-  const seen = request.validateOnly && { seen: spans.map(({ log, before }) => `end.${log}=${before}`).join('&') };
-  return ok({ impact: { ...impact, notes }, ...seen });
-}
-
 /** Deletes the records before these offsets for good. Offset 0 changes nothing, but meets the same refusals. */
 function* trim(context: RequestContext, topic: Topic, offsets: readonly number[]): Task<Result<ReplyOf<'emptyTopic'>>> {
   const parts = offsets.map((at, index) => ({
@@ -106,46 +83,71 @@ function* trim(context: RequestContext, topic: Topic, offsets: readonly number[]
   return fault === undefined ? ok({ call: 'emptyTopic' }) : { ok: false, fault };
 }
 
-function* checkEmptying(context: RequestContext, { name }: Emptying): Task<Result<ReplyOf<'emptyTopic'>>> {
-  const topic = yield* topicNamed(context, name);
-  if (!topic.ok) return topic;
-  if (isKept(context, topic.value) && !supports(context.metadata.cluster, 'safeDefaults'))
+/** An undo can give records back only to a consumer that has offsets. */
+const hasNoOffsets = ({ metadata }: RequestContext, { kind, name }: Effect): boolean =>
+  kind === 'queue'
+    ? definitionOf(metadata.documents, name).kind !== 'partition'
+    : ['dead letters', 'amqp queue', 'mqtt session'].includes(kind);
+
+/** Finds the records that an emptying takes, which are those that its dry run has seen, or else all. */
+function* planEmptying(context: RequestContext, { name, seen }: Emptying) {
+  const found = yield* topicNamed(context, name);
+  if (!found.ok) return found;
+  const topic = found.value;
+  const isKept = keepMsOf(context) > 0 && canKeep((other) => context.metadata.topic(other), topic, topic.settings);
+  if (isKept && !supports(context.metadata.cluster, 'safeDefaults'))
     return failed('INVALID_REQUEST', 'emptying a topic could not be undone yet; upgrade all nodes first');
-  const checked = yield* trim(
-    context,
-    topic.value,
-    topic.value.partitions.map(() => 0),
-  );
+  const trimmed = yield* trim(context, topic, new Array(topic.partitions.length).fill(0));
+  if (!trimmed.ok) return trimmed;
   // The partitions guard only a running component's state. A deletion is also refused for its inbox and its retries.
-  const removal =
-    checked.ok && mayBeOwned(name) && (yield* catalogStep(context, { type: 'remove', name, validateOnly: true }));
-  return removal && !removal.ok ? removal : checked;
+  const removal = mayBeOwned(name) && (yield* catalogStep(context, { type: 'remove', name, validateOnly: true }));
+  if (removal && !removal.ok) return removal;
+
+  const survey = new Survey(context);
+  const spans = (yield* survey.measure([topic])).map((span) => upTo(span, seenAt(seen, `end.${span.log}`) ?? span.end));
+  const loss = yield* lossOf(survey, [topic], spans);
+  if (!loss.ok) return loss;
+  const { effects, notes, deleted } = loss.value.impact;
+  if (notes.some((note) => note.includes(NO_ANSWER))) return failed('UNAVAILABLE', notes.join(' '));
+  const stranded = isKept && effects.find((effect) => effect.dropped > 0 && hasNoOffsets(context, effect));
+  if (stranded)
+    return failed(
+      'INVALID_REQUEST',
+      `an undo could not give ${messagesText(stranded.dropped)} back to ${consumerText(stranded)}; first purge, clean or discard those, or let them be consumed`,
+    );
+  const impact = { deleted, effects, notes: [...notes, ...(isKept ? [] : [FINAL]), LATER_MESSAGES] };
+  return ok({ topic, spans, isKept, reply: { call: 'emptyTopic', impact } as const });
+}
+
+function* checkEmptying(context: RequestContext, request: Emptying): Task<Result<ReplyOf<'emptyTopic'>>> {
+  const plan = yield* planEmptying(context, request);
+  if (!plan.ok) return plan;
+  return ok({ ...plan.value.reply, seen: plan.value.spans.map(({ log, before }) => `end.${log}=${before}`).join('&') });
 }
 
 /** The records are kept by hiding them, like those of a shortened retention. */
 function* empty(context: RequestContext, request: Emptying): Task<Result<ReplyOf<'emptyTopic'>>> {
-  const checked = yield* checkEmptying(context, request);
-  const records = checked.ok ? yield* recordsOf(context, request) : checked;
-  if (!records.ok) return records;
-  const [topic, spans] = records.value;
+  const plan = yield* planEmptying(context, request);
+  if (!plan.ok) return plan;
+  const { topic, spans, isKept, reply } = plan.value;
+  const { deleted, effects } = reply.impact;
+  if (deleted === 0) return ok(reply);
   const ends = spans.map(({ before }) => before);
-  if (request.undo === undefined || !isKept(context, topic) || lengthOf(spans) === 0)
-    return yield* trim(context, topic, lengthOf(spans) === 0 ? [] : ends);
-  const loss = yield* lossOf(new Survey(context), [topic], spans);
-  if (!loss.ok) return loss;
   const user = context.principal?.()?.user;
   const entry: RetentionUndo = {
     kind: 'retention',
-    id: request.undo,
+    id: request.undo ?? '',
     action: EMPTY_ACTION,
     subject: topic.name,
     topic: topic.id,
     at: context.now(),
     ...(user !== undefined && { user }),
-    messages: lengthOf(spans),
+    messages: deleted,
     bytes: spans.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
-    dropped: loss.value.impact.effects.filter(({ dropped }) => dropped > 0),
+    dropped: effects.filter(({ dropped }) => dropped > 0),
   };
-  const hidden = yield* catalogStep(context, { type: 'empty', entry, starts: [spans.map(({ begin }) => begin), ends] });
-  return hidden.ok ? checked : hidden;
+  const emptied = yield* isKept && request.undo !== undefined
+    ? catalogStep(context, { type: 'empty', entry, starts: [spans.map(({ begin }) => begin), ends] })
+    : trim(context, topic, ends);
+  return emptied.ok ? ok(reply) : emptied;
 }

@@ -2,8 +2,8 @@
 
 import { MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
-import { dropping, type Impact, moreThanSeen, NO_IMPACT, seenAt } from '../../model/operations/impact.ts';
-import { messagesText } from '../../model/operations/impact-text.ts';
+import { dropping, type Impact, NO_IMPACT, seenAt } from '../../model/operations/impact.ts';
+import { notSeen } from '../../model/operations/impact-text.ts';
 import {
   isJobId,
   JOB_ID_CHARS_MAX,
@@ -331,11 +331,14 @@ export class QueueMessages {
     const operation = new Operation(this.#connection, options, this.#keeps);
     view.operation = operation;
     operation.saw('time', view.now);
-    if (state === 'delayed' && (options.seen !== undefined || operation.isDryRun))
-      await checkUnchanged(selection, operation, seenAt(options.seen, 'delayed'));
+    // A message can also enter the state later, or bring an earlier timestamp.
+    const shown = seenAt(options.seen, 'count');
+    const excess = shown === undefined ? 0 : (await countSelected(selection, state)).count - shown;
+    if (excess > 0) throw CallboardError.from(notSeen(excess));
     const found = operation.isDryRun
       ? await countSelected(selection, state)
       : exactly(await this.#clean(selection, state, options));
+    operation.saw('count', found.countMax);
     const isInScheduler = state === 'delayed' && !view.isJobs && found.count > 0;
     if (operation.isDryRun && isInScheduler) await checkScheduled(view);
     operation.finish((): Impact => {
@@ -411,13 +414,6 @@ const ofScheduler = (name: string, count: number): Impact => ({
   ...dropping({ kind: 'queue', name }, count, OTHER_READERS),
   deleted: count,
 });
-
-/** A scheduler does not know when a message came, so later ones cannot be spared. */
-async function checkUnchanged(selection: Selection, operation: Operation, seen: number | undefined): Promise<void> {
-  const { countMax } = await countSelected(selection, 'delayed');
-  operation.saw('delayed', countMax);
-  if (seen !== undefined && countMax > seen) throw CallboardError.from(moreThanSeen(messagesText(countMax - seen)));
-}
 
 /** The dry run of one cancellation checks the right to delete from the topic. */
 async function checkScheduled(view: QueueView): Promise<void> {

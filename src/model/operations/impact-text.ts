@@ -1,6 +1,7 @@
 /** The sentences in which the command line and the portal show an {@link Impact}. They suit a dry run and the real run. */
 
 import { printable } from '../../base/printable.ts';
+import { type Fault, fault } from '../faults.ts';
 import type { ConsumerKind, Effect, Impact } from './impact.ts';
 
 const NOUNS: Readonly<Record<ConsumerKind, readonly [one: string, many: string]>> = {
@@ -53,3 +54,11 @@ export function impactLines(impact: Impact): string[] {
   const lines = [...(deleted > 0 ? [`Deletes ${messagesText(deleted)}.`] : []), ...effects.map(effectLine), ...notes];
   return [...(lines.length > 0 ? lines : ['No messages are dropped or repeated.']), ...undoLines(impact)];
 }
+
+export const notSeen = (count: number): Fault => ({
+  ...fault(
+    'VERSION_CONFLICT',
+    `this would drop ${messagesText(count)} that its dry run has not shown, so nothing was changed`,
+  ),
+  hint: 'To drop those too, repeat the action.',
+});

@@ -1,6 +1,5 @@
 /** What a command does to stored messages and to their consumers. A dry run and the real run report it alike. */
 import { COMPONENT_KINDS } from '../components/components.ts';
-import { type Fault, fault } from '../faults.ts';
 
 export const CONSUMER_KINDS = [
   'group',
@@ -51,12 +50,8 @@ export const dropping = (consumer: Consumer, dropped: number, ...notes: string[]
   notes,
 });
 
-/** The deleted messages, or the dropped ones if those are more. */
-export const lossIn = ({ deleted, effects }: Impact): number =>
-  Math.max(
-    deleted,
-    effects.reduce((sum, { dropped }) => sum + dropped, 0),
-  );
+/** The deleted messages, or those of the consumer that loses the most. */
+export const lossIn = ({ deleted, effects }: Impact): number => Math.max(deleted, ...effects.map((one) => one.dropped));
 
 /** What a dry run has seen is a list of named numbers, written like the query of a URL. It must fit an HTTP header. */
 export const SEEN_CHARS_MAX = 8_192;
@@ -64,9 +59,3 @@ export const SEEN_CHARS_MAX = 8_192;
 /** Undefined without `seen`. A name that it lacks stands for something that did not exist, and has the number 0. */
 export const seenAt = (seen: string | undefined, name: string): number | undefined =>
   seen === undefined ? undefined : Number(new URLSearchParams(seen).get(name)) || 0;
-
-/** @param excess such as "10 messages". */
-export const moreThanSeen = (excess: string): Fault => ({
-  ...fault('VERSION_CONFLICT', `this would drop ${excess} more than its dry run has shown, so nothing was changed`),
-  hint: 'To drop those too, repeat the action.',
-});

@@ -110,12 +110,17 @@ test('a queue is purged, reset and deleted', async (t) => {
 
 test('jobs are cleaned, purged and trimmed', async (t) => {
   const jobs = client.jobs('jobs', { onError() {} });
-  void jobs.work(({ name }) => (name === 'bad' ? Promise.reject(new Error('bad')) : 1));
+  const stopping = new AbortController();
+  const working = jobs.work(({ name }) => (name === 'bad' ? Promise.reject(new Error('bad')) : 1), {
+    signal: stopping.signal,
+  });
   const names = ['good', 'good', 'good', 'good', 'bad', 'bad', 'bad'];
   await Promise.allSettled(
     names.map(async (name, id) => (await jobs.add(name, 1, { id: `j${id}`, attempts: 1 })).result()),
   );
   await jobs.pause();
+  stopping.abort();
+  await working;
   await Promise.all([jobs.add('later', 1, { delayMs: 1e7 }), jobs.add('now', 1)]);
   for (const id of ['j0', 'j4', 'absent']) await isRefusedAlike(t, `queue cancel jobs ${id}`);
   await predicts(t, 'queue remove jobs j0', 'Deletes 1 message.');

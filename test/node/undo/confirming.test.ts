@@ -91,11 +91,55 @@ test('an action that cannot spare later messages is refused, and changes no part
   for (const [name, action] of Object.entries(actions)) {
     const seen = await seenBy(action);
     await send('busy', 1);
-    await t.throwsAsync(action({ seen }), { code: 'VERSION_CONFLICT', message: /more than its dry run/ }, name);
+    await t.throwsAsync(action({ seen }), { code: 'VERSION_CONFLICT', message: /its dry run has not shown/ }, name);
   }
   t.is((await admin.queues.describe('busy')).ready, 14);
   t.deepEqual([await site.entriesOf('busy'), await site.entriesOf('busy-readers')], [[], []]);
   t.is(await admin.queues.purge('busy', { seen: await seenBy(actions.purge as never) }), 14);
+});
+
+test('a confirmation is refused for other messages than those of the dry run, also if they are fewer', async (t) => {
+  await admin.queues.declare('turning', { topics: 'turning' });
+  await send('turning', 3);
+  const seen = await seenBy((options) => admin.queues.purge('turning', options));
+  await admin.queues.purge('turning');
+  await send('turning', 2);
+  await t.throwsAsync(admin.queues.purge('turning', { seen }), { code: 'VERSION_CONFLICT' });
+
+  const { messages } = admin.queues;
+  const seenWaiting = await seenBy((options) => messages.clean('turning', 'waiting', options));
+  await producer.send({ topic: 'turning', value: 'x', timestamp: Date.now() - 60_000 });
+  await t.throwsAsync(messages.clean('turning', 'waiting', { seen: seenWaiting }), { code: 'VERSION_CONFLICT' });
+  await t.throwsAsync(messages.clean('turning', 'waiting', { seen: 'garbage' }), { code: 'INVALID_OPTION' });
+  t.is((await admin.queues.describe('turning')).ready, 3);
+});
+
+test('a topic is not emptied of jobs or dead letters, which an undo could not give back', async (t) => {
+  await client.jobs('mails').add('x', 1);
+  await send('mails.dlq', 2);
+  for (const dryRun of [true, false]) {
+    await t.throwsAsync(admin.emptyTopic('mails', { dryRun }), { message: /1 message back to queue mails/ });
+    await t.throwsAsync(admin.emptyTopic('mails.dlq', { dryRun }), {
+      message: /2 messages back to dead letters of mails/,
+    });
+  }
+  await admin.queues.purge('mails');
+  t.like(await admin.emptyTopic('mails'), { deleted: 1 });
+});
+
+test("a protected queue's topic refuses the settings that would delete its messages later", async (t) => {
+  await admin.queues.declare('guarded', { topics: 'guarded', settings: { protected: true } });
+  await send('guarded', 2);
+  for (const settings of [
+    { cleanup: 'compact' },
+    { retentionMs: '1h', keepUnconsumed: false },
+    { retentionBytes: '1GiB' },
+  ] as const)
+    await t.throwsAsync(admin.alterTopic('guarded', { settings }), { message: /queue guarded is protected/ });
+  await t.notThrowsAsync(
+    admin.alterTopic('guarded', { settings: { retentionMs: '1h' } }),
+    'retention waits for the queue',
+  );
 });
 
 test("an app is not deleted in part if another owner's protected queue needs its messages", async (t) => {
