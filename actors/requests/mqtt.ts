@@ -18,13 +18,8 @@ import { type Done, NO_HOLDS, orRefuse, type RequestContext, refuse, untilFault 
  * The right on the cluster with which a call covers everything. Without it, a call covers the sessions of the caller
  * and of its teams' apps, and the retained messages that it may read. The list of those shows their payloads.
  */
-const FOR_ALL: Record<MqttRequest['call'], Action> = {
-  mqttSessions: 'describe',
-  mqttSession: 'describe',
-  deleteMqttSession: 'alter',
-  mqttRetained: 'alter',
-  deleteMqttRetained: 'alter',
-};
+const forAll = ({ call }: MqttRequest): Action =>
+  call === 'mqttSessions' || call === 'mqttSession' ? 'describe' : 'alter';
 
 /** A coordinator that has never been used has nothing, and is not started for the question. */
 function askAll(
@@ -60,7 +55,7 @@ export function mqttCall(context: RequestContext, request: MqttRequest, done: Do
   const { security } = context;
   const caller = context.principal?.();
   const denyCluster = (action: Action): Fault | null => (caller ? security.authorize(caller, action, CLUSTER) : null);
-  const denied = denyCluster(FOR_ALL[request.call]);
+  const denied = denyCluster(forAll(request));
   const limited = denied === null ? undefined : caller;
   const ofUsers = limited && { users: [limited.user, ...(security.policy?.teamsOf(limited) ?? [])] };
   const withRights = limited && { principal: limited };

@@ -284,10 +284,7 @@ export class Client {
     return this.#connection.call(request, options);
   }
 
-  /**
-   * Like {@link call}, for a destructive request.
-   * @internal
-   */
+  /** Like {@link call}, for a destructive request. */
   operate<R extends RequestOf<DestructiveCallName>>(
     request: R,
     options: DestructiveOptions,

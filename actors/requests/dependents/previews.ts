@@ -9,7 +9,6 @@ import { type Impact, NO_IMPACT, noting } from '../../../src/model/operations/im
 import { consumerText } from '../../../src/model/operations/impact-text.ts';
 import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topics/topic.ts';
 import { applyDefaults } from '../../../src/model/topics/topic-defaults.ts';
-import type { PreviewRequest } from '../../../src/requests/calls/dependents.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
@@ -22,6 +21,7 @@ import { Survey } from './survey.ts';
 const EXPIRING_OFFSETS =
   'Groups that have been without members for longer than groups.offsetRetentionMs lose their offsets, and then repeat or drop messages, unless they have unread messages and are not Kafka groups. With auto, only Kafka groups lose them. They are not counted; see "callboard group list".';
 
+type PreviewRequest = RequestOf<'previewDeleteTopics' | 'previewAlterTopic' | 'previewAlterSettings'>;
 type Counted = Task<Result<{ readonly impact: Impact }>>;
 
 export const previewCall = handlerOf(function* (context, request: PreviewRequest) {

@@ -54,28 +54,25 @@ export interface TopicDefaults {
   readonly presets?: ReadonlyMap<string, Partial<TopicSettings>>;
 }
 
+interface WantedTopic {
+  readonly name: string;
+  readonly partitions?: number;
+  readonly settings: Partial<TopicSettings>;
+  readonly configText?: ConfigTextChange;
+  readonly allowance?: Allowance | undefined;
+  readonly mappedBy?: Principal | undefined;
+}
+
 export type CatalogChange =
   /** With `onDemand` (auto-creation), an existing topic is returned instead of TOPIC_EXISTS. */
-  | {
+  | (WantedTopic & {
       readonly type: 'create';
-      readonly name: string;
-      readonly partitions?: number;
-      readonly settings: Partial<TopicSettings>;
-      readonly configText?: ConfigTextChange;
-      readonly allowance?: Allowance | undefined;
-      readonly mappedBy?: Principal | undefined;
       readonly onDemand: boolean;
       /** The broker creates it for itself, so it may have a reserved name. */
       readonly isOwn?: boolean;
-    }
-  | {
+    })
+  | (WantedTopic & {
       readonly type: 'alter';
-      readonly name: string;
-      readonly partitions?: number;
-      readonly settings: Partial<TopicSettings>;
-      readonly configText?: ConfigTextChange;
-      readonly allowance?: Allowance | undefined;
-      readonly mappedBy?: Principal | undefined;
       readonly ends?: TopicEnds;
       /** Settings to reset to their defaults. */
       readonly byDefault?: OwnSettings;
@@ -86,7 +83,7 @@ export type CatalogChange =
       /** The sender has found that the change deletes no record of a protected topic. */
       readonly isHarmless?: boolean;
       readonly ifVersion?: string;
-    }
+    })
   /** With `keep`, the topic is kept for undo if it can be. */
   | { readonly type: 'remove'; readonly name: string; readonly keep?: Keeping; readonly ifVersion?: string };
 

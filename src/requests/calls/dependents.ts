@@ -1,6 +1,6 @@
 /** The calls that tell what depends on a topic, queue or group, and what impact a change of topics would have. */
 import { type Dependent, type Dependents, SUBJECT_KINDS } from '../../model/operations/dependents.ts';
-import { call, type RequestsOf } from '../call.ts';
+import { call } from '../call.ts';
 import { need, onCluster } from '../needs.ts';
 import { topicId, topicName } from '../shapes/common.ts';
 import { consumer, ENTRIES_MAX, impact, notes } from '../shapes/impact.ts';
@@ -10,10 +10,11 @@ import { toAlterTopic, topicChange } from './topics.ts';
 
 export const PREVIEWED_TOPICS_MAX = 1_000;
 
+/** The dry runs of the client of 0.6.0. That of a deletion also serves to count many topics at once. */
 const PREVIEW = { effect: 'read', large: true, reply: { impact } } as const;
 
-/** The dry runs of the client of 0.6.0. That of a deletion also serves to count many topics at once. */
-const previewCalls = {
+/** The handlers count the consumers that the user may not describe, and do not name them. */
+export const dependentsCalls = {
   /** `unchecked` also counts topics that cannot be deleted on their own, such as an app's topic for MQTT. */
   previewDeleteTopics: call({
     kind: 20,
@@ -28,13 +29,6 @@ const previewCalls = {
     needs: onCluster('alterConfigs'),
     request: { changes: settingChanges },
   }),
-};
-
-export type PreviewRequest = RequestsOf<typeof previewCalls>;
-
-/** The handlers count the consumers that the user may not describe, and do not name them. */
-export const dependentsCalls = {
-  ...previewCalls,
   dependents: call({
     kind: 19,
     effect: 'read',
