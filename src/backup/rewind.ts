@@ -5,11 +5,11 @@ import { componentsOf, groupOfPlugin } from '../model/components/components.ts';
 import { namesOfConnector } from '../model/components/connectors.ts';
 import { actorTopicsOf } from '../model/components/keyed-actors.ts';
 import { pluginOfGroup } from '../model/components/plugins.ts';
-import { id } from '../model/ids.ts';
+import { id, type TopicId } from '../model/ids.ts';
+import type { Standing } from '../model/operations/backup.ts';
 import { consumerText } from '../model/operations/impact-text.ts';
 import { groupOfState, type RestoredOffsets } from '../model/operations/restored-topics.ts';
 import type { Topic } from '../model/topics/topic.ts';
-import type { ConsumerPlan } from './consumer-plan.ts';
 import type { Consumer } from './repeats.ts';
 import { call } from './run.ts';
 import { offsetsOf, type Restore, refusal } from './selective.ts';
@@ -42,8 +42,15 @@ export function rewoundGroups({ backup, choice }: Restore, topics: readonly Topi
   return new Map([...implied, ...named]);
 }
 
+interface PlannedTopics {
+  readonly filled: ReadonlyMap<TopicId, Topic>;
+  checkVisible(topic: Topic): void;
+  standingOf(topic: Topic): Standing;
+  stayingFor(topic: Topic | undefined): Topic | undefined;
+}
+
 /** @throws CallboardError if the component has read a topic that another one has replaced. */
-export async function planRewind(restore: Restore, group: string, topics: ConsumerPlan): Promise<Rewind> {
+export async function planRewind(restore: Restore, group: string, topics: PlannedTopics): Promise<Rewind> {
   const { backup, cluster, run } = restore;
   const { kind, name } = componentsOf(backup.documents).declaredFor(group) ?? {
     kind: 'plugin' as const,
