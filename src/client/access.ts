@@ -128,7 +128,7 @@ export class Access {
 
   /**
    * Searches the whole audit logs of all nodes for a text, in any case. Returns the newest `limit` matches, at most 1,000.
-   * @throws CallboardError if the connected node runs release 0.6.0, which cannot search.
+   * @throws CallboardError if the connected node has not been upgraded to a release that can search.
    * @example const { entries, more, missing } = await client.access().searchAuditLog('user:alice');
    */
   async searchAuditLog(search: string, limit = 100, options?: CallOptions): Promise<AuditSearch> {

@@ -28,7 +28,7 @@ import { replicaReport } from './cluster.ts';
 
 export interface TopicDescription {
   readonly topic: Topic;
-  /** For `ifVersion`. Absent while a node runs release 0.6.0. */
+  /** For `ifVersion`. Absent until all nodes are upgraded. */
   readonly version?: string;
   /** With `unconsumed`: a group or queue of the topic has a retry or dead-letter topic, and the user may not describe both. */
   readonly hasHiddenRetries?: boolean;
