@@ -19,9 +19,11 @@ import {
   isDryRun,
   type ReplyOf,
   type RequestOf,
+  rulesOf,
 } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
 import { type Handler, handle, pause, type RequestContext } from '../request-context.ts';
+import { denyAfterWait } from '../request-guard.ts';
 import { keepMsOf } from '../undo/kind.ts';
 
 /** The impact, and the fields of the reply that only the count can tell. */
@@ -63,6 +65,9 @@ export function* destroy(context: RequestContext, request: Request, steps: Steps
   if (planned?.ok === false) return planned;
   const counted = steps.countReply ? ok({}) : yield* count(context, request, steps);
   if (!counted.ok) return counted;
+  const principal = context.principal?.();
+  const denied = principal && denyAfterWait(context.security, principal, rulesOf(request).needs(request));
+  if (denied) return { ok: false, fault: denied };
 
   const undo = undoIdFor(context, request, steps);
   const { undo: _, ...final } = request;

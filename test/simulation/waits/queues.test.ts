@@ -144,7 +144,11 @@ test.serial('a poll that waits for its commit is empty if its queue is reset', (
   subject.publish();
   const resume = subject.delay('appended');
   const outcome = subject.start();
-  subject.start({ call: 'resetQueue', queue: subject.queue, to: 'begin' });
+  // A connection would first count the reset's impact, which waits for the commit too.
+  const { node, log, queue } = subject;
+  const reset = { type: 'queueRequest', request: 0, ask: { call: 'resetQueue', queue, to: 'begin' } } as const;
+  node.ask(queueCoordinatorAddress(node.id, log), reset, () => {});
+  pass(100);
   resume();
   t.deepEqual([outcome(), subject.available()], [0, [1]]);
 });
