@@ -35,6 +35,7 @@ async function pair(t: ExecutionContext) {
 async function consume({ admin, client }: Site) {
   await admin.queues.declare('shipping', { topics: 'orders' });
   await admin.queues.reset('shipping', 'orders', { offset: 1 });
+  for (const entry of await admin.undo.list()) await admin.undo.forget(entry.id);
   const offsets = [
     { topic: (await admin.describeTopic('orders')).topic.id, partition: id<PartitionIndex>(0), offset: id<Offset>(1) },
   ];
