@@ -33,15 +33,6 @@ type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
 /** Requests that go to every coordinator. */
 type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
 
-const CREATING_CALLS: ReadonlySet<GroupRequest['call']> = new Set([
-  'heartbeat',
-  'joinGroup',
-  'commit',
-  'commitOffsets',
-  'commitInTransaction',
-  'alterGroup',
-] as const);
-
 export function groupCall(context: RequestContext, request: GroupRequest, done: Done): void {
   if (request.call === 'groups' || request.call === 'alteredGroups') {
     list(context, request, done);
@@ -100,6 +91,7 @@ function list(context: RequestContext, request: ListRequest, done: Done): void {
     askGroupCoordinator(context, key, request, 0, (response) => settle(index, response));
 }
 
+const CREATING_CALLS = ['heartbeat', 'joinGroup', 'commit', 'commitOffsets', 'commitInTransaction', 'alterGroup'];
 /** From these calls, the coordinator learns a member's user. */
 const MEMBER_CALLS: ReadonlySet<GroupRequest['call']> = new Set(['heartbeat', 'syncGroup', 'keepAlive']);
 
@@ -112,7 +104,7 @@ export function askGroupCoordinator(
   deadline = context.monotonic() + waitMs + RESPONSE_MS_MAX,
 ): void {
   const principal = MEMBER_CALLS.has(request.call) ? context.principal?.() : undefined;
-  const allowance = CREATING_CALLS.has(request.call) ? creatorOf(context) : undefined;
+  const allowance = CREATING_CALLS.includes(request.call) ? creatorOf(context) : undefined;
   const number = context.actor.ask<CoordinatorRequest, Answered>(
     leaderAddress(context.metadata, coordinator, coordinatorAddress),
     {

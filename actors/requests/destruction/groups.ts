@@ -37,7 +37,7 @@ export const GROUPS = {
 } satisfies Destructions;
 
 /** The group of a plugin or connector is named as that component. */
-function consumerOf({ metadata }: RequestContext, group: string): Consumer {
+export function consumerOfGroup({ metadata }: RequestContext, group: string): Consumer {
   const owner = componentsOf(metadata.documents).ownerOfGroup(group);
   return owner ? { kind: owner.kind, name: owner.name } : { kind: 'group', name: group };
 }
@@ -47,7 +47,7 @@ function* countReset(
   { group, places }: RequestOf<'resetGroup'>,
   reply: ReplyOf<'resetGroup'>,
 ): Counted<'resetGroup'> {
-  const consumer = consumerOf(context, group);
+  const consumer = consumerOfGroup(context, group);
   const topics = [...new Set(places.flatMap(({ topic }) => context.metadata.topic(topic) ?? []))];
   const begins = new Map((yield* new Survey(context).measure(topics)).map((span) => [keyOf(span), span.begin]));
   let unknown = 0;
@@ -77,7 +77,7 @@ function* countDeletion(context: RequestContext, request: RequestOf<'deleteGroup
     .map(({ committed, begin, end }) => ({ begin, end, at: Math.min(end, Math.max(begin, committed)) }));
   const dropped = sumOf(positions, ({ at, end }) => end - at);
   const repeated = sumOf(positions, ({ begin, at }) => at - begin);
-  const effect = { ...consumerOf(context, group), dropped, repeated };
+  const effect = { ...consumerOfGroup(context, group), dropped, repeated };
   const notes = dropped + repeated > 0 ? [CHOICE, ...(yield* replayNotes(context, effect))] : [];
   return ok({ impact: { deleted: 0, effects: [effect], notes } });
 }

@@ -1,6 +1,5 @@
 /** The calls that delete, purge or reset a native queue, or remove its messages. */
 
-import { componentsOf } from '../../../src/model/components/components.ts';
 import { type Fault, ok, type Result } from '../../../src/model/faults.ts';
 import { type Consumer, dropping, NO_IMPACT, seenAt } from '../../../src/model/operations/impact.ts';
 import { countText, notSeen } from '../../../src/model/operations/impact-text.ts';
@@ -17,6 +16,7 @@ import { namedQueueCall } from '../named-queues/calls.ts';
 import { offsets } from '../partitions.ts';
 import { queueCall } from '../queues.ts';
 import { handle, handlerOf, type RequestContext } from '../request-context.ts';
+import { consumerOfGroup } from './groups.ts';
 import { type Counted, type Destructions, markOf } from './sequence.ts';
 
 type OfPart = { readonly queue: QueueRef };
@@ -32,13 +32,11 @@ const unlessProtected =
     'extension' in queue ? null : queueProtection(metadata.documents, queue.name, consequence);
 
 /** Dead letters count for the queue, group or component that has given them up. */
-function consumerOf({ metadata }: RequestContext, queue: QueueRef): Consumer {
-  const { documents } = metadata;
+function consumerOf(context: RequestContext, queue: QueueRef): Consumer {
+  const { documents } = context.metadata;
   const isQueue = (name: string): boolean => definitionOf(documents, name).kind !== 'unused';
   const name = (!isQueue(queue.name) && deadLettersIn(documents, queue.name)?.name) || queue.name;
-  if (name === queue.name || isQueue(name)) return { kind: 'queue', name };
-  const owner = componentsOf(documents).ownerOfGroup(name);
-  return owner ? { kind: owner.kind, name: owner.name } : { kind: 'group', name };
+  return name === queue.name || isQueue(name) ? { kind: 'queue', name } : consumerOfGroup(context, name);
 }
 
 /** Completed and cancelled jobs wait for no consumer. */

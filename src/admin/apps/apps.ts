@@ -238,8 +238,7 @@ export class Apps {
   /** Its clients lose their access first, so that they create nothing behind the deletion. */
   async delete(name: string, what: { readonly account: boolean; readonly data: boolean }): Promise<void> {
     const [broker, session] = [this.#broker, this.#session];
-    this.#refuseOwnDeletion(name);
-    if (what.data) await checkDataUnprotected(this.#api, name);
+    await this.checkDeletion(name, what.data);
     await this.#update(name, (latest) => ({ ...latest, state: 'deleting' }));
     await this.setTeam(name, null);
     await removeRules(session, this.#rulesOf(name).filter(isAppRule));
@@ -255,13 +254,9 @@ export class Apps {
 
   /** Throws what {@link delete} would. */
   async checkDeletion(name: string, data: boolean): Promise<void> {
-    this.#refuseOwnDeletion(name);
+    if (name === this.#session.principal.user) throw invalid('name', 'is the app that asks for its deletion');
     this.#stored(name);
     if (data) await checkDataUnprotected(this.#api, name);
-  }
-
-  #refuseOwnDeletion(name: string): void {
-    if (name === this.#session.principal.user) throw invalid('name', 'is the app that asks for its deletion');
   }
 
   isAdministrator(name: string): boolean {
