@@ -80,7 +80,9 @@ test('every administrative method that takes options checks them', (t) => {
   for (const api of [admin, admin.queues, admin.deadLetters, admin.scheduled, admin.repeats, client.access()])
     for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(api))) {
       const source = String(Reflect.get(api, name));
-      if (name !== 'constructor' && /\boptions\b/.test(source)) t.regex(source, /checkOptions\(/, name);
+      // A private method checks them if it gets the caller's name, as the warning about listTopics() shows.
+      const check = new RegExp(`checkOptions\\(|this\\.#\\w+\\(\\s*'${name}',[^;]*\\boptions\\b`);
+      if (name !== 'constructor' && /\boptions\b/.test(source)) t.regex(source, check, name);
     }
 });
 
