@@ -288,7 +288,10 @@ test.serial('partition queues keep their topic in a reverse, until the other sid
   await standby.admin.queues.delete('pack-gone');
   await standby.send('parcels', 'c');
   const { notes } = await primary.mirrors.promote('parcels', NOW);
-  t.deepEqual(notes, ['queue pack-gone no longer consumes parcels, as at the source']);
+  t.deepEqual(notes, [
+    'queue pack-gone no longer consumes parcels, as at the source',
+    'what the source could still undo is final here: queue delete pack-gone',
+  ]);
   t.deepEqual(await listed(), ['pack-kept parcels 1', 'pack-own parcels 3']);
 });
 
