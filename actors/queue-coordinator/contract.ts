@@ -121,6 +121,8 @@ export interface RetentionQuery {
   readonly popGroups?: readonly string[];
   /** Consumer groups, share groups and POP groups hold nothing. Release 0.6.0 ignores it, and so keeps more. */
   readonly isWorkOnly?: boolean;
+  /** Messages that are only kept for undo hold nothing. */
+  readonly ignoresKept?: true;
   /** Asks instead how many unfinished messages of queues and components the deleted offsets from `begin` up to `end` had. */
   readonly countsLosses?: true;
   /** Asks instead which of the offsets from `begin` up to `end` are needed. Any replica may send this. */

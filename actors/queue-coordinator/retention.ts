@@ -80,6 +80,7 @@ export class Retention {
     const holders: Holder[] = [];
     for (const queue of state.queues.values()) {
       if (listsResults(client.metadata.documents, queue.ref, topic?.name)) continue;
+      if (query.ignoresKept && queue.kept) continue;
       // Offline MQTT sessions and AMQP queues must not fill the memory that all such topics share.
       const isLive = queue.extension !== undefined && topic?.settings.engine === 'memory';
       if (query.isWorkOnly && (isLive || followsRetention(this.#engine, queue))) continue;

@@ -28,7 +28,7 @@ export function* addUnconsumed(context: RequestContext, reply: ReplyOf<'describe
   const waiting = partitions.flatMap((part) => ('fault' in part || part.appended === part.begin ? [] : part));
   for (const part of waiting.reverse()) {
     const identity = { topic: reply.topic.id, index: part.partition };
-    const dropsNothing = { begin: 0, before: 0, expiredBytes: 0, dropBefore: 0 };
+    const dropsNothing = { begin: 0, before: 0, expiredBytes: 0, dropBefore: 0, ignoresKept: true } as const;
     const query = { type: 'retentionQuery', log: part.id, identity, end: part.appended, ...dropsNothing } as const;
     const ofQueues = yield* untilFault(queues.map((to) => askLowest(context, to, { ...query })));
     if (!ofQueues.ok) return ofQueues;

@@ -162,6 +162,8 @@ test.serial('an added partition is counted and purged before any worker has read
     const { queues } = yield* site.call({ call: 'listQueues', name: 'orders' });
     t.deepEqual(queues.map(({ ready }) => ready).sort(), [1, 5]);
     for (const { queue } of queues) yield* site.call({ call: 'purgeQueue', queue });
+    const { entries } = yield* site.call({ call: 'undo', action: 'list' });
+    for (const { id } of entries) yield* site.call({ call: 'undo', action: 'forget', id });
     yield* site.cluster.sleep(LATER_MS);
     t.is(yield* site.stored(topic), 0);
 
