@@ -5,6 +5,7 @@
 
 import { groupBy } from '../../../src/base/collections.ts';
 import type { Action } from '../../../src/model/access/access.ts';
+import { componentsOf } from '../../../src/model/components/components.ts';
 import { type Fault, failed, ok, type Result } from '../../../src/model/faults.ts';
 import { groupLimitsOf } from '../../../src/model/groups/group-limits.ts';
 import type { Offset } from '../../../src/model/ids.ts';
@@ -160,7 +161,9 @@ export function* keepOffsets(
   // A program such as MirrorMaker advances groups with an admin client all day.
   const advances = places?.every((place) => (place.offset ?? -2) >= at(place).offset) === true;
   if (advances && earlier.some(({ advancedBy }) => advancedBy === context.openedAt)) return ok({ previous: [] });
-  const hasPositions = needs === 'delete' ? previous.some(({ offset }) => offset >= 0) : present.size > 0;
+  // Without offsets, a component is at the beginning.
+  const isPlaced = present.size > 0 || componentsOf(context.metadata.documents).ownerOfGroup(group) !== undefined;
+  const hasPositions = needs === 'delete' ? previous.some(({ offset }) => offset >= 0) : isPlaced;
   const limits = needs === 'delete' && places === undefined && groupLimitsOf(context.metadata.documents, group);
   const hasState = limits || (previous.length > 0 && hasPositions);
   if (!isKept || !hasState || earlier.some((one) => one.id === given)) return ok({ previous });
@@ -266,8 +269,8 @@ function impactOf(
   const effect = { ...(group?.owner ?? { kind: 'group' as const, name: entry.subject }), dropped: 0, repeated: 0 };
   for (const former of kept) {
     const { committed = -1, begin = 0 } = present.get(keyOf(former)) ?? {};
-    const distance =
-      committed < 0 || former.offset < 0 ? 0 : Math.max(begin, former.offset) - Math.max(begin, committed);
+    const isUnknown = committed < 0 || (former.offset < 0 && group?.owner === undefined);
+    const distance = isUnknown ? 0 : Math.max(begin, former.offset) - Math.max(begin, committed);
     effect.dropped += Math.max(0, distance);
     effect.repeated += Math.max(0, -distance);
   }

@@ -1,4 +1,5 @@
 /** A group's reset or deletion is taken back, whichever protocol has made it. */
+import { join } from 'node:path';
 import { Admin } from '@platformatic/kafka';
 import test from 'ava';
 import kafkajs from 'kafkajs';
@@ -11,6 +12,7 @@ const site = await undoNode({
   engine: 'memory',
   'groups.initialRebalanceMs': 0,
   'kafka.port': 0,
+  'plugin.folder': join(import.meta.dirname, '../../support/operator/plugins'),
   'rocketmq.enabled': true,
   'rocketmq.port': 0,
 });
@@ -54,6 +56,17 @@ test('undoing a reset in a topic that the group did not read removes those offse
   await commit('stock', 4);
   await succeeds(t, await mistake(t, 'group reset stock --topic refunds --to end'));
   t.deepEqual(await positionOf('stock'), [4]);
+});
+
+test('the reset of a plugin that has no offsets is taken back', async (t) => {
+  await succeeds(t, 'topic create payments');
+  await admin.addPlugin('totals.ts');
+  await admin.changePlugin('totals', 'disable');
+  await run('group delete plugin.totals');
+  await succeeds(t, 'pub payments 1 2 3');
+  const undo = await mistake(t, 'group reset plugin.totals --topic payments --to end');
+  t.regex(await succeeds(t, undo), /totals: 3 messages repeated/);
+  t.notRegex((await run('group describe plugin.totals --json')).text, /"committed": ?3/);
 });
 
 test('a deleted group returns once it has no members, and can also be reset', async (t) => {
