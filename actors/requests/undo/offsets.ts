@@ -62,12 +62,8 @@ export function undoableGroupCall(context: RequestContext, request: GroupRequest
   const { call } = request;
   if (!roles.has(context))
     roles.set(context, call === 'inspectGroup' || ADMIN_CLIENT.test(context.client()) ? 'tool' : 'undecided');
-  if (
-    call === 'commitOffsets' &&
-    isFromOutside(request) &&
-    roles.get(context) === 'undecided' &&
-    keepMsOf(context) > 0
-  ) {
+  const isUndecided = roles.get(context) === 'undecided';
+  if (call === 'commitOffsets' && isUndecided && isFromOutside(request) && keepMsOf(context) > 0) {
     runTask(isReset(context, request), (isTool) => {
       roles.set(context, isTool ? 'tool' : 'application');
       undoableGroupCall(context, request, done);
@@ -102,11 +98,15 @@ const entriesOf = ({ metadata }: RequestContext, group: string): OffsetsUndo[] =
 /** A reset of any other unknown group is refused, because the name is probably misspelt. */
 const wasDeleted = (context: RequestContext, group: string): boolean => entriesOf(context, group).length > 0;
 
+/** Only an operator commits for a component from outside. Without offsets, a component is at the beginning. */
+const isOwned = ({ metadata }: RequestContext, group: string): boolean =>
+  componentsOf(metadata.documents).ownerOfGroup(group) !== undefined;
+
 /** Null for what an application does. */
 function operatorsChange(context: RequestContext, request: Change): OffsetsChange | null {
   const { group } = request;
   if (request.call === 'commitOffsets') {
-    const isTool = isFromOutside(request) && roles.get(context) === 'tool';
+    const isTool = isFromOutside(request) && (roles.get(context) === 'tool' || isOwned(context, group));
     return isTool ? { group, needs: 'read', places: request.offsets } : null;
   }
   if (request.undo === undefined || request.validateOnly) return null;
@@ -161,9 +161,8 @@ export function* keepOffsets(
   // A program such as MirrorMaker advances groups with an admin client all day.
   const advances = places?.every((place) => (place.offset ?? -2) >= at(place).offset) === true;
   if (advances && earlier.some(({ advancedBy }) => advancedBy === context.openedAt)) return ok({ previous: [] });
-  // Without offsets, a component is at the beginning.
-  const isPlaced = present.size > 0 || componentsOf(context.metadata.documents).ownerOfGroup(group) !== undefined;
-  const hasPositions = needs === 'delete' ? previous.some(({ offset }) => offset >= 0) : isPlaced;
+  const hasPositions =
+    needs === 'delete' ? previous.some(({ offset }) => offset >= 0) : present.size > 0 || isOwned(context, group);
   const limits = needs === 'delete' && places === undefined && groupLimitsOf(context.metadata.documents, group);
   const hasState = limits || (previous.length > 0 && hasPositions);
   if (!isKept || !hasState || earlier.some((one) => one.id === given)) return ok({ previous });
@@ -224,10 +223,8 @@ export const OFFSETS_KIND: UndoKind<OffsetsUndo> = {
 
   *apply(context, entry, validateOnly) {
     const { subject: group } = entry;
-    const waiting = deletedTopicOf(
-      context,
-      entry.offsets.map(([topic]) => topic),
-    );
+    const topics = entry.offsets.map(([topic]) => topic);
+    const waiting = deletedTopicOf(context, topics);
     if (waiting !== null) return { ok: false, fault: waiting };
     // A deletion has the conditions of a reset, and its dry run also checks for RocketMQ's consumers.
     const vacant = yield* ask(context, { call: 'deleteGroup', group, validateOnly: true });

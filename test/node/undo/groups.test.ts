@@ -67,6 +67,12 @@ test('the reset of a plugin that has no offsets is taken back', async (t) => {
   const undo = await mistake(t, 'group reset plugin.totals --topic payments --to end');
   t.regex(await succeeds(t, undo), /totals: 3 messages repeated/);
   t.notRegex((await run('group describe plugin.totals --json')).text, /"committed": ?3/);
+
+  const kafka = kafkaAdmin('any-program');
+  t.teardown(() => kafka.close());
+  const topics = [{ name: 'payments', partitionOffsets: [{ partition: 0, offset: 1n }] }];
+  await kafka.alterConsumerGroupOffsets({ groupId: 'plugin.totals', topics });
+  t.true((await entriesOf('plugin.totals')).some(({ action }) => action === 'group reset'));
 });
 
 test('a deleted group returns once it has no members, and can also be reset', async (t) => {
