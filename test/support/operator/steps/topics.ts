@@ -219,6 +219,11 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       // The keys move to other partitions, while the consumer may still have their earlier messages to handle.
       const lastByKey = new Map<string, Sent | undefined>();
       if (pick(true, true, false)) await app.stopClient(consumer);
+      // A deleted ordered queue cannot refuse the partition, and its worker would then need `from` to create it again.
+      for (const { name } of readersOf(topic).filter(({ isOrdered }) => isOrdered)) {
+        const { json } = await app.site.cli(['queue', 'describe', name, '--json']);
+        if (!json?.topics?.includes(topic)) return;
+      }
       await sendInOrder(operator, topic, lastByKey);
       const partitions = (app.topics.get(topic) ?? PARTITIONS) + 1;
       const isDone = await operator.run({
