@@ -222,7 +222,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       // A deleted ordered queue cannot refuse the partition, and its worker would then need `from` to create it again.
       for (const { name } of readersOf(topic).filter(({ isOrdered }) => isOrdered)) {
         const { json } = await app.site.cli(['queue', 'describe', name, '--json']);
-        if (!json?.topics?.includes(topic)) return;
+        if (!(json as { topics?: string[] } | undefined)?.topics?.includes(topic)) return;
       }
       await sendInOrder(operator, topic, lastByKey);
       const partitions = (app.topics.get(topic) ?? PARTITIONS) + 1;
