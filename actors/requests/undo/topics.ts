@@ -25,7 +25,7 @@ import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '.
 import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
 import { askBriefly } from '../ask-queue-coordinator.ts';
 import { lengthOf, Survey } from '../dependents/survey.ts';
-import { allowanceOf, catalogStep, pause, type RequestContext, together } from '../request-context.ts';
+import { allowanceOf, catalogStep, pause, type RequestContext, together, untilFault } from '../request-context.ts';
 import type { UndoKind } from './kind.ts';
 import { partitionerOf, settled, TopicCopy } from './topic-copy.ts';
 
@@ -159,28 +159,19 @@ function* attempt(context: RequestContext, entry: TopicUndo, validateOnly: boole
   const impact = newer === undefined ? NO_IMPACT : yield* impactOf(context, newer);
   if (validateOnly) return ok(impact);
 
-  const ends = yield* endsOf(context, kept.value);
-  if (!ends.ok) return ends;
+  const logs = yield* untilFault(kept.value.partitions.map((log) => settled(context, log)));
+  if (!logs.ok) return logs;
+  const ends = logs.value.map(({ end }) => end);
   const done =
     newer === undefined
-      ? yield* step(context, { action: 'finish', ends: ends.value, ...ofKept })
-      : yield* absorb(context, kept.value, newer, ends.value);
+      ? yield* step(context, { action: 'finish', ends, ...ofKept })
+      : yield* absorb(context, kept.value, newer, ends);
   return done.ok ? ok(impact) : done;
 }
 
 function* step(context: RequestContext, step: TopicUndoStep): Task<Result<Topic>> {
   const reply = yield* catalogStep<'changed'>(context, { type: 'topicUndo', step });
   return reply.ok ? ok(reply.value.topic) : reply;
-}
-
-function* endsOf(context: RequestContext, kept: Topic): Task<Result<number[]>> {
-  const ends: number[] = [];
-  for (const log of kept.partitions) {
-    const state = yield* settled(context, log);
-    if (!state.ok) return state;
-    ends.push(state.value.end);
-  }
-  return ok(ends);
 }
 
 function* absorb(context: RequestContext, kept: Topic, newer: Topic, ends: number[]): Task<Result<Topic>> {
