@@ -30,9 +30,9 @@ const RELEASE_MS = 1_500;
 /** A request to the catalog may be lost. */
 const RETRY_MS = 6_000;
 
-/** The files of a shortened retention pile up after its entry was written. */
+/** The files of a shortened retention, and those that former offsets hold, pile up after the entry was written. */
 export const holdsFiles = ({ bytes, kind, isApplying }: UndoEntry): boolean =>
-  !isApplying && (bytes > 0 || kind === 'retention');
+  !isApplying && (bytes > 0 || kind === 'retention' || kind === 'offsets');
 
 /** Selects from the oldest entries. Their memory is not known, so a quarter of them goes at a time. */
 function toRelieve(shortage: Shortage, entries: readonly UndoEntry[]): UndoEntry[] {

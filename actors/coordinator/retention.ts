@@ -7,6 +7,7 @@ import { partitionKey } from '../../src/core/group/partition-sets.ts';
 import { componentsOf } from '../../src/model/components/components.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
+import { undoEntries } from '../../src/model/operations/undo.ts';
 import { HOLDERS_MAX, type Holder } from '../../src/model/topics/holders.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 import type { RetentionAnswer, RetentionQuery } from '../queue-coordinator/contract.ts';
@@ -18,7 +19,7 @@ export function retentionNeeds(
   coordinator: PartitionId,
   query: RetentionQuery & { readonly identity: PartitionIdentity },
   expiredAt: number,
-): Pick<RetentionAnswer, 'lowest' | 'holders' | 'lost'> {
+): Pick<RetentionAnswer, 'lowest' | 'counted' | 'holders' | 'lost'> {
   const { identity, guestsDropBefore = 0 } = query;
   const key = partitionKey(identity.topic, identity.index);
   const topic = metadata.topic(identity.topic);
@@ -55,5 +56,13 @@ export function retentionNeeds(
   if (topic !== undefined && !isReadOnly(topic.mirror))
     for (const { group } of components.readersOf(topic.name))
       if (coordinatorOf(group) === coordinator && !groups.get(group)?.offsets.has(key)) hold(group, query.begin);
-  return query.countsLosses ? { lowest, lost } : { lowest, holders };
+  if (query.countsLosses) return { lowest, lost };
+  const present = { counted: lowest, holders: [...holders] };
+  // An undo returns a group to its former offsets. They hold records too, but count against no limit.
+  for (const entry of query.ignoresKept ? [] : undoEntries(metadata.documents).values()) {
+    if (entry.kind !== 'offsets' || coordinatorOf(entry.subject) !== coordinator) continue;
+    const kept = entry.offsets.find(([id]) => id === identity.topic)?.[1].find(([index]) => index === identity.index);
+    if (kept && (kept[1] >= 0 || components.declaredFor(entry.subject))) hold(entry.subject, Math.max(0, kept[1]));
+  }
+  return { lowest, ...present };
 }

@@ -1,7 +1,7 @@
 /** With default settings, retention waits for queues and dead letters through crashes, and only a chosen limit discards them. */
 import test from 'ava';
 import type { Context } from '../../../runtime/actor.ts';
-import { id, type PartitionIndex } from '../../../src/model/ids.ts';
+import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import type { QueueRef, QueueSettings } from '../../../src/model/queues/queue.ts';
 import type { Topic, TopicSettings } from '../../../src/model/topics/topic.ts';
@@ -182,6 +182,23 @@ test.serial('a worker that starts with "from" at the end skips nothing in an add
     const topic = yield* grow(site, 'orders');
     yield* site.call({ call: 'defineQueue', name: 'orders', create: 'native', topics: [topic.id], from: 'end' });
     t.is(yield* site.finish(partOf(topic, 1)), 1);
+  });
+});
+
+test.serial("a deleted group's former offsets hold records for its undo, until that is forgotten", (t) => {
+  const site = new Site(1, true);
+  site.run(function* () {
+    const topic = yield* site.broker.createTopic('orders', { ...SHORT, keepUnconsumed: true });
+    const offsets = [{ topic: topic.id, partition: id<PartitionIndex>(0), offset: id<Offset>(0) }];
+    yield* site.call({ call: 'commit', group: 'billing', member: '', epoch: -1, offsets });
+    yield* site.broker.publish(topic, 5);
+    yield* site.call({ call: 'deleteGroup', group: 'billing' });
+    yield* site.cluster.sleep(LATER_MS);
+    t.is(yield* site.stored(topic), 5);
+    const { entries } = yield* site.call({ call: 'undo', action: 'list' });
+    yield* site.call({ call: 'undo', action: 'forget', id: entries[0]?.id });
+    yield* site.cluster.sleep(LATER_MS);
+    t.is(yield* site.stored(topic), 0);
   });
 });
 
