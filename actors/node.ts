@@ -22,7 +22,7 @@ import { pluginGateway } from './plugins/gateway.ts';
 import { makeProduceStage, type ProduceInit } from './produce/produce.ts';
 import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
 import type { SchedulerInit } from './scheduler/scheduler.ts';
-import { makeShardStatus } from './shard-status.ts';
+import { makeShardStatus, type ShardStatusInit } from './shard-status.ts';
 import { makeShareSessions } from './share-sessions/share-sessions.ts';
 import { makeStarter } from './starter.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
@@ -40,6 +40,7 @@ export type NodeInit = CatalogInit &
   SchedulerInit &
   StorageInit &
   ClockKeeperInit &
+  ShardStatusInit &
   TransactionsInit;
 
 /**

@@ -7,6 +7,7 @@ import type { Actor, Address, Context } from '../runtime/actor.ts';
 import type { DiskError, DiskSpace } from '../runtime/ports.ts';
 import type { EmitMetric } from '../src/model/activity/metrics.ts';
 import { failed, ok, type Result } from '../src/model/faults.ts';
+import type { StoreProblem } from '../src/model/topics/store-problem.ts';
 import type { ShardTree } from '../src/requests/calls/cluster.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 
@@ -35,6 +36,11 @@ export interface ShardStatusReport extends WriteDurations {
   /** A fault if free space could not be measured. */
   readonly space: Result<DiskSpace>;
   readonly refusingWrites: boolean;
+  readonly storeProblem: StoreProblem | null;
+}
+
+export interface ShardStatusInit {
+  readonly storeProblem?: () => StoreProblem | null;
 }
 
 export interface ShardTreeReport {
@@ -63,14 +69,16 @@ export const shardStatusAddress = (node: Address['node'], shard: number): Addres
 
 class ShardStatusActor implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
+  readonly #init: ShardStatusInit;
   #refusingWrites = false;
   #durations: WriteDurations = { writeMs: 0, stallMs: 0 };
   #space: DiskSpace | undefined;
   #older: Reading;
   #newer: Reading;
 
-  constructor(context: Context<Inbox>) {
+  constructor(context: Context<Inbox>, init: ShardStatusInit) {
     this.#context = context;
+    this.#init = init;
     this.#newer = this.#read();
     this.#older = this.#newer;
   }
@@ -147,12 +155,13 @@ class ShardStatusActor implements Actor<Inbox> {
           ? failed('STORAGE_FAILED', `free space of the data folder: ${error?.message ?? 'unknown'}`)
           : ok(space),
       refusingWrites: this.#refusingWrites,
+      storeProblem: this.#init.storeProblem?.() ?? null,
       ...this.#durations,
     };
     this.#context.reply(to, counted);
   }
 }
 
-export function makeShardStatus(context: Context<Inbox>): Actor<Inbox> {
-  return new ShardStatusActor(context);
+export function makeShardStatus(context: Context<Inbox>, _key: string, init: ShardStatusInit): Actor<Inbox> {
+  return new ShardStatusActor(context, init);
 }

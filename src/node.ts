@@ -318,6 +318,8 @@ async function runIn(
     ? await (await import('./node/remote/service.ts')).RemoteService.open(host, plan.remoteChannel)
     : undefined;
   const ending = new AbortController();
+  if (plan.remoteChannel)
+    await (await import('./node/remote/probe.ts')).probeStore(settings, plan.remoteChannel, ending.signal);
   if (tlsOf(settings) || clusterTlsOf(settings))
     (await import('./node/certificate-expiries.ts')).followExpiries(settings, plan.certificateExpiries, ending.signal);
   const admin = await serve(

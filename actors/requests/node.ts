@@ -65,6 +65,9 @@ function replyOf(
   const { node: number, metadata, facts, time } = context;
   const { version, cluster, listeners = [], certificates = [] } = facts;
   const clockSkewMs = time?.skewMs ?? 0;
+  const [storeProblem] = responses
+    .flatMap((response) => (response.type === 'counted' && response.storeProblem) || [])
+    .sort((a, b) => b.failingMs - a.failingMs);
   const outage = metadata.outage ?? (metadata.registered ? null : 'joining');
   return {
     call: 'node',
@@ -81,6 +84,7 @@ function replyOf(
     ...(metadata.impairment && { impaired: metadata.impairment }),
     ...(certificates.length > 0 && { certificates }),
     ...(Math.abs(clockSkewMs) > SKEW_MS_MIN && { clockSkewMs }),
+    ...(storeProblem && { storeProblem }),
   };
 }
 

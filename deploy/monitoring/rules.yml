@@ -175,6 +175,12 @@ groups:
         annotations:
           summary: "The certificate in {{ $labels.setting }} of {{ $labels.instance }} expires within 14 days."
           runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/tls.html#renewing-a-certificate"
+      - alert: CallboardStoreFailing
+        expr: max by (job, instance) (callboard_remote_store_failing_seconds) > 10
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the remote store, or some of its objects."
+          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/guides/remote-storage.html#when-something-fails"
       - alert: CallboardDiskSlow
         expr: max by (job, instance) (callboard_disk_write_seconds) > 0.1
         for: 2m

@@ -2,7 +2,7 @@
 import { BroadcastChannel } from 'node:worker_threads';
 import type { Result } from '../../src/model/faults.ts';
 
-function openChannel<T>(name: string, receive: (message: T) => void): BroadcastChannel {
+export function openChannel<T>(name: string, receive: (message: T) => void): BroadcastChannel {
   const channel = new BroadcastChannel(name);
   channel.onmessage = (event) => receive((event as { data: T }).data);
   channel.unref();

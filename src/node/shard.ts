@@ -48,6 +48,7 @@ import { groupBoundsOf, type Settings, topicDefaults } from '../settings/setting
 import { LAZY_KINDS, type ShardInit } from './actor-loaders.ts';
 import type { ClusterPlan } from './cluster/plan.ts';
 import { setUpProtocols } from './protocol-loaders.ts';
+import { StoreFailures } from './remote/failures.ts';
 import { remotePort } from './remote/shard-port.ts';
 import { shardSecurity } from './security/shard-security.ts';
 import { transportOf } from './security/transports.ts';
@@ -168,6 +169,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     const user = appOfTopic(metadata.documents, topic.name)?.name ?? topic.createdBy;
     return user === undefined ? undefined : security.allowance(accountOf(user));
   };
+  const storeFailures = new StoreFailures();
   const nodeInit: ShardInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -188,7 +190,8 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     compileCron,
     crc32c,
     ...journal,
-    remote: plan.remoteChannel ? remotePort(`${plan.remoteChannel}.${shard}`, settings) : undefined,
+    remote: plan.remoteChannel ? remotePort(plan.remoteChannel, shard, settings, storeFailures) : undefined,
+    storeProblem: () => storeFailures.problem,
     packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: settings['disk.packPartitionsMin'] }),
     heap,
     memoryEnds: new Map(),

@@ -9,7 +9,7 @@ import type { Broker } from '../broker.ts';
 import type { Sampler } from '../monitoring/sampler.ts';
 import { AlertEvaluator, type AlertEvent, type AlertState } from './evaluator.ts';
 import { type Notifier, notifiersOf } from './notifiers.ts';
-import { type AlertRule, DEFAULT_RULES, MEASURES, sectionOfAlert, WORK_MEASURES } from './rules.ts';
+import { type AlertRule, DEFAULT_RULES, MEASURES, NEWER_MEASURES, sectionOfAlert } from './rules.ts';
 
 const RULES = 'alert-rules';
 const ALERTS = 'alerts';
@@ -20,7 +20,7 @@ const NO_ALERTS: AlertState = { firing: [], events: [] };
  * is therefore stored as disabled, with its real state in `isOn`. Part of the storage format.
  */
 const storedForm = (rule: AlertRule): object =>
-  rule.measure in WORK_MEASURES ? { ...rule, enabled: false, isOn: rule.enabled } : rule;
+  rule.measure in NEWER_MEASURES ? { ...rule, enabled: false, isOn: rule.enabled } : rule;
 
 function parseRule(json: string): AlertRule {
   const { isOn, ...rule } = JSON.parse(json);

@@ -6,7 +6,15 @@ import type { MetricName } from '../../model/activity/metrics.ts';
 import type { ManualSection } from '../../model/manual/manual.ts';
 import { type Holder, holderText } from '../../model/topics/holders.ts';
 import type { ReplyOf } from '../../requests/request.ts';
-import { diskUsed, gaugesOf, replicationOf, sum, totalLag, totalsBy } from '../monitoring/collect.ts';
+import {
+  diskUsed,
+  gaugesOf,
+  replicationOf,
+  storeFailingSeconds,
+  sum,
+  totalLag,
+  totalsBy,
+} from '../monitoring/collect.ts';
 import { APP_SERIES, appGauge, type Snapshot } from '../monitoring/sampler.ts';
 
 /** A subject that is absent no longer exists, unless the list is incomplete. A null value is unknown. */
@@ -34,6 +42,9 @@ const SERVER_ERRORS = [
   'TIMED_OUT',
   'NOT_ENOUGH_REPLICAS',
 ];
+
+/** All events share one metadata document. */
+const ERROR_CHARS_MAX = 200;
 
 const ofCluster = (value: number | null): Measurement => ({ values: new Map([['cluster', value]]), complete: true });
 
@@ -111,8 +122,15 @@ function appLimitPercent(snapshot: Snapshot): Measurement {
   return { values, complete: knowsApps(snapshot) };
 }
 
+/** The advice quotes one node's error, because the nodes usually have the same. */
+function storeFailures(snapshot: Snapshot): Measurement {
+  const [node, reading] = [...snapshot.nodes].find(([, reading]) => reading?.status.storeProblem) ?? [];
+  const error = reading?.status.storeProblem?.error.slice(0, ERROR_CHARS_MAX);
+  return { ...perNode(storeFailingSeconds)(snapshot), ...(error && { advice: `Node ${node} reports: ${error}` }) };
+}
+
 /** Nodes of release 0.6.0 lack these. */
-export const WORK_MEASURES = {
+export const NEWER_MEASURES = {
   parkedMessages: {
     unit: 'parked messages; see "callboard queue describe"',
     manual: 'docs/guides/troubleshooting.md#a-queue-is-stuck',
@@ -132,6 +150,11 @@ export const WORK_MEASURES = {
       ),
       complete,
     }),
+  },
+  storeFailingSeconds: {
+    unit: 'seconds of failures of the remote store',
+    manual: 'docs/guides/remote-storage.md#when-something-fails',
+    read: storeFailures,
   },
 } satisfies Record<string, MeasureKind>;
 
@@ -159,7 +182,7 @@ export const MEASURES = {
       return { values, complete: knowsApps(snapshot) };
     },
   },
-  ...WORK_MEASURES,
+  ...NEWER_MEASURES,
   lagMessages: {
     unit: 'messages of lag',
     manual: 'docs/guides/troubleshooting.md#a-group-falls-behind',
@@ -330,6 +353,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),
   rule('disk-slow', 'diskWriteMs', 100, 120_000, 'warning'),
   rule('disk-stalled', 'diskWriteMs', 10_000, 0, 'critical'),
+  rule('store-failing', 'storeFailingSeconds', 10, 0, 'critical'),
   rule('memory-full', 'shardsOutOfMemory', 0, 0, 'critical'),
   rule('shard-saturated', 'shardLoadPercent', 90, 300_000, 'warning'),
   rule('server-errors', 'errorsPerMinute', 10, 60_000, 'warning'),

@@ -37,6 +37,9 @@ export function gaugesOf(samples: readonly Sample[], metric: MetricName): Map<st
 export const diskUsed = ({ storage }: ReplyOf<'node'>): number =>
   1 - storage.freeBytes / Math.max(1, storage.totalBytes);
 
+export const storeFailingSeconds = ({ storeProblem }: ReplyOf<'node'>): number =>
+  Math.round((storeProblem?.failingMs ?? 0) / 1_000);
+
 /** @param isBrief leaves out the series of topics and queues. */
 export async function readSamples(
   broker: Broker,
@@ -59,7 +62,10 @@ export async function readNode(broker: Broker, node: number): Promise<NodeReadin
       Math.round((expiresAt - brokerNow()) / 1_000),
     ],
   );
-  return { status, samples: [...samples, ...expiries, ['disk_used_ratio', [], diskUsed(status)]] };
+  const store: Sample[] = status.storeProblem
+    ? [['remote_store_failing_seconds', [], storeFailingSeconds(status)]]
+    : [];
+  return { status, samples: [...samples, ...expiries, ...store, ['disk_used_ratio', [], diskUsed(status)]] };
 }
 
 export const totalLag = (topics: readonly TopicLag[]): Omit<TopicLag, 'topic'> => ({

@@ -36,6 +36,7 @@ export function statusText(node: Omit<ReplyOf<'node'>, 'call'>, now: number): st
     `writes      ${storage.direct ? 'direct, bypassing the page cache' : 'buffered: the file system does not support direct I/O'}`,
     `disk        ${free}${storage.refusingWrites ? '; WRITES ARE REFUSED until disk space is freed' : ''}`,
     ...fsyncLines(storage),
+    ...storeLines(node),
     ...(node.listeners ?? []).map(
       (one) => `listener    ${one.error === undefined ? formatListener(one) : `${one.title} IS OFF: ${one.error}`}`,
     ),
@@ -55,6 +56,12 @@ function fsyncLines({ writeMs, stallMs }: ReplyOf<'node'>['storage']): string[] 
     return [`fsync       STALLED: the disk has not completed a write for ${duration(stallMs)}`];
   if (writeMs === undefined) return [];
   return [`fsync       ${writeMs} ms${writeMs > SLOW_WRITE_MS ? '; see docs/guides/slow-disks.md' : ' or less'}`];
+}
+
+function storeLines({ storeProblem: problem }: Pick<ReplyOf<'node'>, 'storeProblem'>): string[] {
+  if (problem === undefined) return [];
+  const advice = 'see docs/guides/remote-storage.md#when-something-fails';
+  return [`store       FAILING for ${duration(problem.failingMs)}: ${problem.error}; ${advice}`];
 }
 
 function clockLines({ clockSkewMs: ms }: Pick<ReplyOf<'node'>, 'clockSkewMs'>): string[] {

@@ -61,6 +61,10 @@ export const METRICS = {
   queue_retried_messages: counter(['queue'], 'Messages returned for another delivery.'),
   queue_dead_lettered_messages: counter(['queue'], 'Messages moved to a dead-letter topic.'),
   disk_used_ratio: gauge([], 'Used fraction of the data disk.'),
+  remote_store_failing_seconds: gauge(
+    [],
+    'How long a request to the remote store has been failing. Absent if none is.',
+  ),
   certificate_expiry_seconds: gauge(['setting'], 'Time until the certificate in use expires. Negative afterwards.'),
   shard_load_ratio: gauge(['shard'], 'Fraction of the last 10 to 20 s in which the thread of the shard has worked.'),
   heap_used_ratio: gauge(['shard'], 'Used fraction of the heap account. From 1 on, new things are refused.'),

@@ -1,16 +1,19 @@
 /** A shard's port to the remote storage service on the main thread. */
 
-import { CallChannel } from '../../../runtime/threads/call-channel.ts';
+import { CallChannel, openChannel } from '../../../runtime/threads/call-channel.ts';
 import { failed } from '../../model/faults.ts';
 import type { RemoteCall, RemotePort } from '../../model/topics/remote.ts';
+import type { StoreProblem } from '../../model/topics/store-problem.ts';
 import type { RemoteSettings } from '../../settings/remote.ts';
 import { returnLoan } from './download-ring.ts';
+import { probeChannelOf, type StoreFailures } from './failures.ts';
 
 /** Per shard. Changes need no limit, because each remote log has at most one in progress. */
 const PENDING_READS_MAX = 1_024;
 
-export function remotePort(name: string, settings: RemoteSettings): RemotePort {
-  const channel = new CallChannel<RemoteCall>(name);
+export function remotePort(name: string, shard: number, settings: RemoteSettings, failures: StoreFailures): RemotePort {
+  const channel = new CallChannel<RemoteCall>(`${name}.${shard}`);
+  openChannel<StoreProblem | null>(probeChannelOf(name), (problem) => failures.probed(problem));
   let reads = 0;
   return {
     intervalMs: settings['remote.intervalMs'],
@@ -21,8 +24,10 @@ export function remotePort(name: string, settings: RemoteSettings): RemotePort {
       if (reads + weight > PENDING_READS_MAX)
         return done(failed('OVERLOADED', 'too many reads are waiting for the remote store'));
       reads += weight;
+      failures.started(call);
       channel.call(call, (result) => {
         reads -= weight;
+        failures.ended(call, result);
         done(result);
       });
     },

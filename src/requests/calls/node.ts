@@ -1,6 +1,7 @@
 /** The calls about the responding node. */
 import type { Offset, Timestamp } from '../../model/ids.ts';
 import type { ListenerStatus } from '../../model/listeners.ts';
+import type { StoreProblem } from '../../model/topics/store-problem.ts';
 import { call, internalCall, type NoFields } from '../call.ts';
 import { loginOnly, onCluster } from '../needs.ts';
 import { anyInteger } from '../shapes/common.ts';
@@ -42,6 +43,8 @@ const description = structOf({
   impaired: optional(anyString),
   /** How far the machine's clock is ahead of the broker's time. Absent up to a second. */
   clockSkewMs: optional(anyInteger),
+  /** The longest-lasting failure of a request to the remote store. Absent while the store works. */
+  storeProblem: optional(struct<StoreProblem>({ failingMs: natural(), error: anyString })),
   /** When the certificates in use expire, by the setting that names their file. Absent without TLS. */
   certificates: optional(list(structOf({ setting: anyString, expiresAt: natural() }), 256)),
 });

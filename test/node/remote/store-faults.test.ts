@@ -14,6 +14,7 @@ import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { serveHttp } from '../../support/http-servers.ts';
 import { temporaryFolder } from '../../support/object-stores.ts';
 import { startNode } from '../../support/start.ts';
+import { until } from '../../support/until.ts';
 
 const settingsOf = (flags: Record<string, unknown>, environment = {}) =>
   resolveSettings({ flags, environment, machine: thisMachine() }).settings;
@@ -141,9 +142,14 @@ for (const kind of ['S3', 'HDFS'])
     t.is(String(await (await open(t, flags)).get(key)), `${kind === 'S3' ? '/bucket' : '/webhdfs/v1/root'}/${key}`);
   });
 
-test('a store that does not answer does not hold up the start for its timeout', async (t) => {
+test('a store that does not answer does not hold up the start, and is reported although no topic uses it', async (t) => {
   const node = await startNode({ engine: 'memory', ...(await s3(t, () => {})), 'remote.timeoutMs': 600_000 });
-  t.is((await fetch(`http://127.0.0.1:${node.admin.port}/health/ready`).finally(node.stop)).status, 200);
+  t.teardown(node.stop);
+  const get = (path: string) => fetch(`http://127.0.0.1:${node.admin.port}${path}`);
+  t.is((await get('/health/ready')).status, 200);
+  await until('the metric', async () =>
+    /^callboard_remote_store_failing_seconds/m.test(await (await get('/metrics')).text()),
+  );
 });
 
 test('S3: the region follows AWS_REGION unless it is set, and a port in the URL is refused', (t) => {

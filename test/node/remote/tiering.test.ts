@@ -3,6 +3,7 @@
 import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { statusText } from '../../../src/cli/commands/status.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { forgetUndo } from '../../support/forget-undo.ts';
 import { type StoreServer, startFolder } from '../../support/object-stores.ts';
@@ -25,7 +26,7 @@ let server: StoreServer;
 let broker: Broker;
 test.before(async () => {
   server = await startFolder();
-  broker = await startBroker({ ...server.settings, 'remote.backlogBytesMax': 4 * MIB });
+  broker = await startBroker({ ...server.settings, 'remote.backlogBytesMax': 4 * MIB, 'alerts.intervalMs': 500 });
 });
 test.after.always(() => broker.stop().finally(server.stop));
 
@@ -111,7 +112,15 @@ test.serial('without the store, a tiered topic keeps its segments and refuses wr
   await post('bounded', 'x'.repeat(MIB / 2));
   await t.throwsAsync(post('bounded', 'too much'));
   t.true((await describe(broker.client, 'bounded')).bytes > 4 * MIB);
+  const firing = async () =>
+    JSON.stringify(Object(await (await fetch(`${broker.node.adminUrl}/api/v1/alerts`)).json()).items);
+  await until('the alert', async () => /store-failing.*cannot update the tier of/.test(await firing()));
+  t.regex(
+    statusText(await broker.client.admin().node(), Date.now()),
+    /^store +FAILING for .* tier of \w+, partition 0/m,
+  );
   for (const repair of repairs) repair();
+  await until('the alert to clear', async () => !/store-failing/.test(await firing()));
   await offloaded(broker.client, 'bounded');
   t.deepEqual(await readThrough(broker.client, 'bounded', 119), range(0, 120));
   await until('writes to resume', () => post('outage', 'again'), { accept: () => true, retryErrors: true });
