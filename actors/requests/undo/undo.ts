@@ -6,6 +6,7 @@ import { lifetimeOf, newUndoId, type UndoEntry, undoEntries, undoEntry } from '.
 import type { Undoable } from '../../../src/requests/calls/undo.ts';
 import type { Reply, ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { handlerOf } from '../request-context.ts';
+import { ARCHIVE_KIND } from './archives.ts';
 import { changeEntries, keepMsOf, type UndoKind } from './kind.ts';
 import { OFFSETS_KIND } from './offsets.ts';
 import { QUEUE_KIND } from './queues.ts';
@@ -17,6 +18,7 @@ const KINDS: { readonly [Kind in UndoEntry['kind']]?: UndoKind<Extract<UndoEntry
   retention: RETENTION_KIND,
   offsets: OFFSETS_KIND,
   queue: QUEUE_KIND,
+  archive: ARCHIVE_KIND,
 };
 
 const kindOf = ({ kind }: UndoEntry) => KINDS[kind] as UndoKind<UndoEntry> | undefined;

@@ -209,9 +209,17 @@ export const STATE_KINDS = {
     documents: [
       ['remote-tier', ''],
       ['remote-archive', ''],
+      ['remote-edits', ''],
     ],
     ...LOCAL,
     prune: 'with its topic',
+  },
+  /** A backup has every archive in this form. */
+  inheritedArchive: {
+    title: 'Where the objects of archives are, for reading them after a restore',
+    documents: [['remote-inherited', '']],
+    ...OF_SITE,
+    ...UNDECLARED,
   },
   undo: { title: 'What is kept for undo', documents: [['undo', '']], ...LOCAL },
   lastUse: { title: 'The last uses of topics', documents: [['last-uses', '']], ...LOCAL, prune: 'with its topic' },

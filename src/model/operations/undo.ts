@@ -94,7 +94,12 @@ export interface OffsetsUndo extends UndoBase {
   readonly advancedBy?: number;
 }
 
-export type UndoEntry = TopicUndo | RetentionUndo | QueueUndo | OffsetsUndo;
+/** The deletion is the archive edit whose key is the entry's id. */
+export interface ArchiveUndo extends UndoBase {
+  readonly kind: 'archive';
+}
+
+export type UndoEntry = TopicUndo | RetentionUndo | QueueUndo | OffsetsUndo | ArchiveUndo;
 
 /** Whether an action goes ahead without an entry that could not be stored. After a passing failure, it is refused instead. */
 export const mayProceedUnkept = ({ code, retryable }: Fault): boolean => code === 'DISK_FULL' || !retryable;

@@ -49,6 +49,12 @@ export interface RemoteHead extends Retention {
   readonly resumeAt: number;
   /** While a shortened retention can be taken back: the objects that it would delete end at `before`. */
   readonly hidden?: Retention & { readonly before: number };
+  /** The topic's `createdBy`. */
+  readonly owner?: string;
+  /** An archive's records from this offset on were taken back, or are archived under another topic's id. */
+  readonly cutAt?: number;
+  /** An archive's records before this offset are older than the app that has the name. */
+  readonly appFrom?: number;
   /** The document's version; 0 before the first commit. */
   readonly version: number;
 }
