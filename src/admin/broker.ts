@@ -8,7 +8,7 @@ import type { Principal, ServiceSecurity } from '../model/access/access.ts';
 import type { Fault } from '../model/faults.ts';
 import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import type { DocumentNamespace } from '../model/metadata/state-kinds.ts';
-import type { ArchivePage, ArchiveQuery } from '../model/topics/remote.ts';
+import type { ArchivePage, ArchiveQuery, RemoteHead } from '../model/topics/remote.ts';
 import type { MonitorQuery, MonitorResults } from '../requests/monitoring.ts';
 import type { ControlRequest, ReplyOf } from '../requests/request.ts';
 import type { SchemaCall, SchemaCallResult } from '../schemas/functions.ts';
@@ -23,7 +23,9 @@ export interface AdminHost {
   readonly security: ServiceSecurity;
   readonly logger: { warn(fields: Record<string, unknown>, message: string): void };
   /** Absent without `remote.url`. */
-  readonly searchArchive?: ((query: ArchiveQuery) => Promise<ArchivePage<Message>>) | undefined;
+  readonly searchArchive?:
+    | ((heads: readonly RemoteHead[], query: ArchiveQuery) => Promise<ArchivePage<Message>>)
+    | undefined;
   readonly startSchemaProcess: (
     memoryBytes: number,
     receive: (response: SchemaCallResult) => void,

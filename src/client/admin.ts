@@ -200,6 +200,12 @@ export class Admin {
     return (await operate(this.#connection, { call: 'emptyTopic', name }, options)).impact;
   }
 
+  /** Deletes the messages that have been archived under a topic's name, also if the topic was deleted. */
+  async deleteArchive(name: string, options: DestructiveOptions = {}): Promise<Impact> {
+    checkOptions(this.#connection.reporter, 'admin.deleteArchive()', options, DESTRUCTIVE_OPTIONS);
+    return (await operate(this.#connection, { call: 'deleteArchive', name }, options)).impact;
+  }
+
   /**
    * Returns what depends on a topic, a queue or a group, each with the messages that it has not consumed. Large sets are
    * counted, and so are the consumers that the user may not describe.

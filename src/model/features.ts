@@ -14,6 +14,8 @@ const FEATURES = {
   safeDefaults: 11,
   /** Its controller and schedulers would ignore `ifVersion`. */
   conditions: 11,
+  /** It would go on serving a deleted archive, and its controller would never remove the objects. */
+  archiveEdits: 11,
 } as const;
 
 /** Whether every node of the cluster has the feature. */

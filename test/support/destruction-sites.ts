@@ -20,6 +20,7 @@ import { SimulatedCluster } from '../../src/testing/simulation/cluster.ts';
 import { basic } from './http.ts';
 import type { Wire } from './kafka/wire.ts';
 import { withWire } from './mirror/support.ts';
+import { startFolder } from './object-stores.ts';
 import { portOf } from './rocketmq-wire.ts';
 import { PASSWORD } from './secure-node.ts';
 import { undoNode } from './undo-node.ts';
@@ -47,7 +48,9 @@ export async function realSite() {
   const managementPort = await freePorts();
   // A running node does not expose its actors, but it asks them while it starts.
   const asks = mock.method(System.prototype, 'ask');
+  const store = await startFolder();
   const site = await undoNode({
+    ...store.settings,
     'amqp.port': 0,
     'amqp.managementPort': managementPort,
     'plugin.folder': join(import.meta.dirname, 'operator/plugins'),
@@ -75,6 +78,7 @@ export async function realSite() {
   return {
     ...site,
     call,
+    stop: () => site.stop().finally(store.stop),
     broker: `127.0.0.1:${kafkaPort}`,
     auditLog: () => client.access().auditLog(AUDIT_ENTRIES_MAX),
     undoIds: async () => (await client.admin().undo.list()).map(({ id }) => id),

@@ -2,6 +2,7 @@
 import type { Context } from '../../../runtime/actor.ts';
 import type { Fault, Result } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
+import { ARCHIVE_EDITS, edited } from '../../../src/model/topics/archive.ts';
 import {
   type Loan,
   parseHead,
@@ -57,11 +58,23 @@ export class RemoteLog {
     };
   }
 
+  /** Like {@link head}, but ready for the first commit. A restored or replacing topic has a hidden name until its archive begins. */
+  get namedHead(): RemoteHead {
+    const { head } = this;
+    const topic = head.version === 0 ? this.#init.metadata.storedTopic(head.topic) : undefined;
+    return topic ? { ...head, topicName: topic.name, ...(topic.createdBy && { owner: topic.createdBy }) } : head;
+  }
+
   get head(): RemoteHead {
     const { kind, partition, version } = this.#head;
     const document = this.#init.metadata.documents.get(REMOTE_NAMESPACES[kind], String(partition));
     if (document !== undefined && document.version > version) this.#head = parseHead(document);
     return this.#head;
+  }
+
+  /** The records before this offset were deleted from the archive, although an undo may still bring them back. */
+  get deletedTo(): number {
+    return edited(this.head, this.#init.metadata.documents.list(ARCHIVE_EDITS)).begin;
   }
 
   call<Call extends RemoteCall>(call: Call, then: (result: Result<RemoteResults[Call['type']]>) => void): void {

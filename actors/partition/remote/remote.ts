@@ -164,8 +164,10 @@ export class PartitionRemote implements RemoteBounds {
   ): void {
     if (target.busy || !this.#isDue(target, uploadTo)) return;
     const { log, appends, maintenance } = this.#parts;
-    const { head } = target;
-    const { logStartOffset: localBegin, logEndOffset: logEnd } = log;
+    const head = target.namedHead;
+    const { logStartOffset, logEndOffset: logEnd } = log;
+    // No upload may merge deleted records into a new object.
+    const localBegin = Math.max(logStartOffset, target === this.#archive ? target.deletedTo : 0);
     const released = target === this.#tier ? Math.min(log.releasedTo, log.highWatermark, this.#archivedTo) : 0;
     const begin = Math.max(this.begin, released);
     const backlogBytes = head.end < localBegin ? OBJECT_BYTES : this.#bytesFrom(head.end);

@@ -2,6 +2,7 @@
 import type { DestructiveCallName, RequestOf } from '../../../src/requests/request.ts';
 import { handlerOf } from '../request-context.ts';
 import { ADMINISTRATION } from './administration.ts';
+import { ARCHIVES } from './archives.ts';
 import { GROUPS } from './groups.ts';
 import { PROTOCOLS } from './protocols.ts';
 import { QUEUES } from './queues.ts';
@@ -10,6 +11,7 @@ import { TOPICS } from './topics.ts';
 
 const DESTRUCTIONS: { readonly [Call in DestructiveCallName]: Destruction<Call> } = {
   ...ADMINISTRATION,
+  ...ARCHIVES,
   ...GROUPS,
   ...PROTOCOLS,
   ...QUEUES,

@@ -37,6 +37,7 @@ import { Management } from '../rabbitmq/management.ts';
 import { putVhost } from '../rabbitmq/vhosts.ts';
 import type { Session } from '../session.ts';
 import { presentUses, rulesOfOthers } from './affected.ts';
+import { disownArchives } from './archives.ts';
 import { checkDataUnprotected, deleteData, removeRules } from './deletion.ts';
 import { grantsIn, isAppRule, ownRules } from './rules.ts';
 import { readApps, type StoredApp } from './storage.ts';
@@ -202,6 +203,7 @@ export class Apps {
     // Of concurrent requests, only the last to get here can finish, so no other returns its secrets.
     const attempt = secret();
     await this.#write({ ...record, state: 'incomplete', needsSecrets, attempt }, before?.version ?? 0);
+    if (create) await disownArchives(broker, name);
     await this.#alterQuota(name, quota);
     await this.#createMqttTopic(name, false);
     if (this.#needsVhost(name)) await putVhost(new Management(await session.client()), name, {});
@@ -244,6 +246,7 @@ export class Apps {
     await removeRules(session, this.#rulesOf(name).filter(isAppRule));
     if (what.account && this.accountOf(name) !== null) await session.call({ call: 'deleteUser', name });
     if (what.data) await deleteData(this.#api, session, name);
+    else if (what.account) await disownArchives(broker, name);
     if (Object.keys(this.#ratesOf(name)).length > 0) await this.#alterQuota(name, NO_RATES);
     await broker.writeDocuments(
       APP_DOCUMENTS,

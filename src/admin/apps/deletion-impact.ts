@@ -6,6 +6,7 @@ import { type Dependent, droppedFor, foldDependents, sumOfImpacts } from '../../
 import type { Impact } from '../../model/operations/impact.ts';
 import { PREVIEWED_TOPICS_MAX } from '../../requests/calls/dependents.ts';
 import { type Broker, mapConcurrently } from '../broker.ts';
+import { archivesImpact } from './archives.ts';
 
 /** @param topics those of the app, and that of its virtual host. */
 export async function deletionImpact(broker: Broker, app: string, topics: readonly string[]): Promise<Impact> {
@@ -15,7 +16,7 @@ export async function deletionImpact(broker: Broker, app: string, topics: readon
     impacts.push((await client.call({ call: 'previewDeleteTopics', names, unchecked: true })).impact);
   const effects = foldDependents(await backlogsElsewhere(client, app, new Set(topics))).map(droppedFor);
   const notes = ["The app's MQTT sessions and retained messages are deleted too."];
-  return sumOfImpacts([...impacts, { deleted: 0, effects, notes }]);
+  return sumOfImpacts([...impacts, await archivesImpact(broker, app), { deleted: 0, effects, notes }]);
 }
 
 /** What the app's queues and groups have yet to consume in the topics of others. */

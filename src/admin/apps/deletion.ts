@@ -16,6 +16,7 @@ import { checkVhostUnprotected } from '../rabbitmq/vhosts.ts';
 import { deleteSubjectsOf } from '../schemas/app-subjects.ts';
 import type { Session } from '../session.ts';
 import { isWithin } from './affected.ts';
+import { archivesOf } from './archives.ts';
 
 const PER_REQUEST = 200;
 
@@ -55,6 +56,11 @@ export async function checkDataUnprotected({ broker }: Api, app: string): Promis
   // Another owner's protected queue may need the app's messages.
   for (const some of chunks(own, PREVIEWED_TOPICS_MAX))
     await client.call({ call: 'previewDeleteTopics', names: some.map(({ name }) => name), unchecked: true });
+  // During an upgrade, an archive cannot be deleted. An earlier deletion that is still kept is no obstacle.
+  for (const name of await archivesOf(broker, app))
+    await client.call({ call: 'deleteArchive', name, validateOnly: true }).catch((error) => {
+      if (error.code !== 'VERSION_CONFLICT') ignoreGone(error);
+    });
   const management = new Management(client);
   const { topics, documents } = await management.listing();
   const isDeleting = (documents[`vhost/${app}`] as Partial<VhostRecord> | undefined)?.deleting;
@@ -93,10 +99,17 @@ export async function deleteData({ broker, schemas }: Api, session: Session, app
   if (topics.includes(broker.settings['mqtt.topic'])) await deleteMqttState(client, app);
   await each(topics, (name) => client.call({ call: 'deleteTopic', name }));
   // A later app of this name must not get these messages back.
+  await forgetDeletions(client, (subject) => appNameOf(subject) === app);
+  const archives = await archivesOf(broker, app);
+  await mapConcurrently(archives, (name) => client.call({ call: 'deleteArchive', name }).catch(ignoreGone));
+  await forgetDeletions(client, (subject) => archives.includes(subject));
+  await deleteSubjectsOf(schemas, session.principal, app);
+}
+
+async function forgetDeletions(client: Client, isOwn: (subject: string) => boolean): Promise<void> {
   const { entries } = await client.call({ call: 'undo', action: 'list' });
   await mapConcurrently(
-    entries.filter(({ action, subject }) => /^(topic|queue|group) delete$/.test(action) && appNameOf(subject) === app),
+    entries.filter(({ action, subject }) => /^(topic|queue|group|archive) delete$/.test(action) && isOwn(subject)),
     ({ id }) => client.call({ call: 'undo', action: 'forget', id }).catch(ignoreGone),
   );
-  await deleteSubjectsOf(schemas, session.principal, app);
 }

@@ -187,7 +187,7 @@ export function appRoutes(api: Api): void {
     {
       summary: 'Delete an app with its user, rules and quota',
       query: {
-        data: flag('Also delete its topics, queues, groups, schemas, MQTT state and virtual host.'),
+        data: flag('Also delete its topics, archives, queues, groups, schemas, MQTT state and virtual host.'),
         ...DRY_RUN,
       },
       respondsToDryRun: true,

@@ -1,14 +1,18 @@
-/** Finds, downloads and restores archived messages. */
+/** Finds, downloads, restores and deletes archived messages. */
 
 import { setTimeout } from 'node:timers/promises';
 import { type Static, type TObject, Type } from '@sinclair/typebox';
+import { CLUSTER } from '../../model/access/access.ts';
 import { HTTP_CLIENT_ID } from '../../model/activity/use.ts';
+import { APP_DOCUMENTS, appKey } from '../../model/budgets/app.ts';
 import { USER_MARK } from '../../model/budgets/quota.ts';
 import { contentBytes } from '../../model/message.ts';
 import { handlesMessages, impactUnknown } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
-import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../model/topics/remote.ts';
+import { lengthOfLog, ownedFrom } from '../../model/topics/archive.ts';
+import type { RemoteHead } from '../../model/topics/remote.ts';
 import { type Api, natural, oneOf } from '../api.ts';
+import { liveTopicsOf, readArchives } from '../archives.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, invalid, notFound } from '../errors.ts';
@@ -24,7 +28,9 @@ const FILTER = {
   to: Type.Optional(natural('Latest timestamp, in Unix ms.')),
   partition: Type.Optional(natural('By default all.')),
   offset: Type.Optional(natural('Only this offset.')),
-  cursor: Type.Optional(Type.String({ pattern: '^\\d{1,15}:\\d{1,16}$', description: 'From the previous response.' })),
+  cursor: Type.Optional(
+    Type.String({ pattern: '^-?\\d{1,15}:\\d{1,16}$', description: 'From the previous response.' }),
+  ),
   limit: PAGE.limit,
 };
 
@@ -40,8 +46,21 @@ export interface ArchivedJson extends MessageJson {
   readonly consumedBy: readonly string[];
 }
 
-const headsOf = async ({ broker }: Api): Promise<RemoteHead[]> =>
-  (await broker.readDocuments(REMOTE_NAMESPACES.archive)).map(parseHead);
+/** The logs without the records of former owners. An empty one counts only while its topic exists. */
+async function headsOf({ broker }: Api, session: Session, topic?: string): Promise<RemoteHead[]> {
+  const heads = (await readArchives(broker)).filter(({ topicName }) => topicName === (topic ?? topicName));
+  const live = await liveTopicsOf(broker, heads);
+  const { user } = session.principal;
+  const isAdministrator = session.may('alter', CLUSTER);
+  const isApp =
+    session.teams.length > 0 || (await broker.readDocuments(APP_DOCUMENTS)).some(({ key }) => key === appKey(user));
+  return heads.flatMap((head) => {
+    const topic = live.get(head.topicName);
+    const begin = Math.max(head.begin, isAdministrator ? 0 : ownedFrom(head, topic, { user, isApp }));
+    if (lengthOfLog({ ...head, begin }) > 0) return { ...head, begin };
+    return head.topic === topic?.id ? { ...head, begin, bytes: 0, maxTimestamp: -1 } : [];
+  });
+}
 
 async function search(api: Api, session: Session, topic: string, filter: Static<TObject<typeof FILTER>>) {
   // Without authentication, the admin server loads the topic modes only when it is asked for them.
@@ -52,14 +71,17 @@ async function search(api: Api, session: Session, topic: string, filter: Static<
   if (searchArchive === undefined)
     throw new ApiError(404, 'NOT_FOUND', 'this node has no remote.url, and so no archive');
   if (from > to) throw invalid('from', `is ${from}, later than to, ${to}`);
-  if (!(await headsOf(api)).some(({ topicName }) => topicName === topic))
-    throw notFound(`an archive of topic ${topic}`);
-  const found = await searchArchive({
-    ...filter,
-    topic,
-    key: key === undefined ? undefined : Buffer.from(key, keyEncoding),
-    messageId: messageId === undefined ? undefined : Buffer.from(messageId),
-  });
+  const attempt = async () => {
+    const heads = await headsOf(api, session, topic);
+    if (heads.length === 0) throw notFound(`an archive of topic ${topic}`);
+    return searchArchive(heads, {
+      ...filter,
+      key: key === undefined ? undefined : Buffer.from(key, keyEncoding),
+      messageId: messageId === undefined ? undefined : Buffer.from(messageId),
+    });
+  };
+  // The second attempt covers objects that were replaced during the first.
+  const found = await attempt().catch(attempt);
   // These messages pass through no connection that would charge them.
   const { throttleMs } = await api.broker.ask<{ throttleMs: number }>('catalog', {
     type: 'charge',
@@ -102,11 +124,11 @@ export function archiveRoutes(api: Api): void {
     { summary: 'List archives, including those of deleted topics', access, query: PAGE },
     async ({ session, query }) => {
       const archives = new Map<string, ArchiveJson>();
-      for (const { topicName: topic, bytes, maxTimestamp } of await headsOf(api)) {
+      for (const { topicName: topic, index, bytes, maxTimestamp } of await headsOf(api, session)) {
         const sum = archives.get(topic) ?? { partitions: 0, bytes: 0, newest: -1 };
         archives.set(topic, {
           topic,
-          partitions: sum.partitions + 1,
+          partitions: Math.max(sum.partitions, index + 1),
           bytes: sum.bytes + bytes,
           newest: Math.max(sum.newest, maxTimestamp),
         });
@@ -120,6 +142,13 @@ export function archiveRoutes(api: Api): void {
         ({ topic }) => topic,
       );
     },
+  );
+
+  api.delete(
+    '/archives/:topic',
+    { summary: 'Delete an archive', access, query: DRY_RUN, respondsToDryRun: true },
+    async ({ session, params, run }) =>
+      run.report(await (await session.admin()).deleteArchive(params.topic, run.options)),
   );
 
   api.get(

@@ -1,13 +1,17 @@
-/** `callboard archive`: finds, downloads and restores archived messages. */
+/** `callboard archive`: finds, downloads, restores and deletes archived messages. */
 
 import type { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
 import { sumOfImpacts } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
+import { impactLines } from '../../model/operations/impact-text.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
+import { withTimedClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
+import { canConfirm, confirm } from '../confirm.ts';
 import { CommandError, EXIT } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
+import { type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
 import { parseCount, parseLimit } from '../parse.ts';
 import { parseInstant } from '../position.ts';
@@ -149,11 +153,34 @@ function restore(context: CommandContext): Command {
     });
 }
 
+function remove(context: CommandContext): Command {
+  const self = command('delete', 'Delete the archive of a topic, also of a deleted one.', [
+    'callboard archive delete orders --dry-run',
+  ])
+    .argument('<topic>')
+    .option('--yes', 'skip the confirmation prompt');
+  return operationAction(context, self, async (name: string, { yes, dryRun }: { yes?: true; dryRun?: true }) => {
+    if (!yes && !dryRun && canConfirm(context)) {
+      const impact = await withTimedClient(self, context, (client, limits) =>
+        client.admin().deleteArchive(name, { ...limits, dryRun: true }),
+      );
+      await confirm(context, `${impactLines(impact).join('\n')}\nDelete the archive of ${name}?`);
+    }
+    const work: OperationWork = async (client, run) => {
+      await client.admin().deleteArchive(name, run);
+      const what = `the archive of ${name}.`;
+      return { result: { name }, done: `Deleted ${what}`, planned: `Would delete ${what}` };
+    };
+    return [work];
+  });
+}
+
 export function archiveCommand(context: CommandContext): Command {
-  return command('archive', 'Find, download and restore archived messages.', [
+  return command('archive', 'Find, download, restore and delete archived messages.', [
     'callboard archive find orders --key A-17 --from 30d',
   ])
     .addCommand(find(context))
     .addCommand(get(context))
-    .addCommand(restore(context));
+    .addCommand(restore(context))
+    .addCommand(remove(context));
 }

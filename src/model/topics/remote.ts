@@ -115,7 +115,6 @@ export interface RemotePort {
 
 /** All bounds are inclusive. */
 export interface ArchiveQuery {
-  readonly topic: string;
   /** The key and the id mean the same as in a lookup in the topic. */
   readonly key?: Uint8Array | undefined;
   readonly messageId?: Uint8Array | undefined;

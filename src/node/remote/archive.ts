@@ -5,6 +5,7 @@ import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
 import { compileQuery } from '../../filter/query.ts';
 import { MIB } from '../../model/limits.ts';
+import { endOf } from '../../model/topics/archive.ts';
 import type { ArchivePage, ArchiveQuery, RemoteHead, RemoteRecords } from '../../model/topics/remote.ts';
 import { committedIn } from '../../records/committed-batches.ts';
 import { type DataObject, decodeBlock, hashKey, messagesIn, type Span, uint32s } from './format.ts';
@@ -31,7 +32,8 @@ async function* scan(
   query: ArchiveQuery,
   start: number,
 ): AsyncGenerator<Message | number> {
-  const { key, messageId, from = -Infinity, to = Infinity, offset: last = head.end } = query;
+  const { key, messageId, from = -Infinity, to = Infinity, offset = Infinity } = query;
+  const last = Math.min(offset, endOf(head) - 1);
   const overlaps = ({ base, end, maxTimestamp }: Span): boolean => end > start && base <= last && maxTimestamp >= from;
   const matches = compileQuery({ key, messageId, since: from, until: to });
   const terms = [key, messageId].filter((term) => term !== undefined);
@@ -60,10 +62,9 @@ export async function searchArchive(
   heads: readonly RemoteHead[],
   query: ArchiveQuery,
 ): Promise<ArchivePage<Message>> {
-  const [firstPartition = 0, firstOffset = 0] = query.cursor?.split(':').map(Number) ?? [];
+  const [firstPartition = -Infinity, firstOffset = 0] = query.cursor?.split(':').map(Number) ?? [];
   const selected = heads.filter(
-    ({ topicName, index, partition }) =>
-      topicName === query.topic && index === (query.partition ?? index) && partition >= firstPartition,
+    ({ index, partition }) => index === (query.partition ?? index) && partition >= firstPartition,
   );
   const deadline = performance.now() + SEARCH_MS_MAX;
   const items: ArchivePage<Message>['items'][number][] = [];

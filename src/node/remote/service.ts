@@ -4,11 +4,14 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { serveCalls } from '../../../runtime/threads/call-channel.ts';
+import { storedArchives } from '../../admin/archives.ts';
 import { type AdminHost, Broker, mapConcurrently } from '../../admin/broker.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
 import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
 import { MIB } from '../../model/limits.ts';
+import { UNDO_DOCUMENTS } from '../../model/operations/undo.ts';
+import { ARCHIVE_EDITS, edited, endOf } from '../../model/topics/archive.ts';
 import {
   type ArchivePage,
   type ArchiveQuery,
@@ -148,13 +151,10 @@ export class RemoteService {
     for (const close of this.#channels) close();
   }
 
-  readonly searchArchive = async (query: ArchiveQuery): Promise<ArchivePage<Message>> => {
-    const search = async () => searchArchive(this.#reader, await this.#heads('archive'), query);
-    // The second attempt covers objects that were replaced during the first.
-    return search()
-      .catch(search)
-      .catch((error) => Promise.reject(error instanceof CallboardError ? error : CallboardError.from(faultOf(error))));
-  };
+  readonly searchArchive = (heads: readonly RemoteHead[], query: ArchiveQuery): Promise<ArchivePage<Message>> =>
+    searchArchive(this.#reader, heads, query).catch((error) =>
+      Promise.reject(error instanceof CallboardError ? error : CallboardError.from(faultOf(error))),
+    );
 
   async #handle(call: RemoteCall): Promise<unknown> {
     this.#stopping.signal.throwIfAborted();
@@ -191,7 +191,31 @@ export class RemoteService {
     }
   }
 
+  /** Writes the final edits into the heads. Retention then removes the objects that are left out. */
+  async #applyEdits(): Promise<void> {
+    const broker = this.#broker;
+    const before = await broker.readDocuments(ARCHIVE_EDITS);
+    if (before.length === 0) return;
+    // An entry is stored before its edit, and an undo deletes it after the edit. So the edit must be there at both ends.
+    const kept = new Set((await broker.readDocuments(UNDO_DOCUMENTS)).map(({ key }) => key));
+    const edits = (await broker.readDocuments(ARCHIVE_EDITS)).filter(
+      ({ key, version }) => !kept.has(key) && before.some((one) => one.key === key && one.version === version),
+    );
+    if (edits.length === 0) return;
+    await mapConcurrently(await storedArchives(broker), async (stored) => {
+      const head = edited(stored, edits);
+      const begin = head.begin < endOf(head) ? head.begin : head.end;
+      const json = JSON.stringify({ ...head, begin, version: undefined });
+      if (json !== JSON.stringify({ ...stored, version: undefined })) await this.#writeHead(head, json);
+    });
+    await broker.writeDocuments(
+      ARCHIVE_EDITS,
+      edits.map(({ key, version }) => ({ key, json: null, ifVersion: version })),
+    );
+  }
+
   async #sweep(collectsOrphans: boolean): Promise<void> {
+    await this.#applyEdits().catch(this.#warn);
     // The heads are read first, so a topic that is missing afterwards was deleted, and is not merely new.
     const heads = [...(await this.#heads('tier')), ...(await this.#heads('archive'))];
     if (heads.length === 0) return;
@@ -199,8 +223,14 @@ export class RemoteService {
       type: 'list',
       withKept: true,
     });
-    const existing = new Set(topics.map(({ id }) => id));
+    const existing = new Map(topics.map((topic) => [topic.id, topic]));
     for (const head of heads) {
+      // Earlier releases recorded no owner, and could record a topic's hidden name.
+      const { name: topicName = head.topicName, createdBy: owner = head.owner } = existing.get(head.topic) ?? {};
+      if (head.kind === 'archive' && (topicName !== head.topicName || owner !== head.owner))
+        await this.#writeHead(head, JSON.stringify({ ...head, topicName, owner, version: undefined })).catch(
+          this.#warn,
+        );
       if (collectsOrphans) await this.#writer.collectOrphans(head).catch(this.#warn);
       if (!existing.has(head.topic)) await this.#retire(head).catch(this.#warn);
     }

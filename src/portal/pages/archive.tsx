@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { ArchivedJson, ArchiveJson } from '../../admin/routes/archive.ts';
-import { path, request, withQuery } from '../api.ts';
+import { path, previewed, request, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Card, Empty, EmptyList, Links, Page, Problem } from '../components/layout.tsx';
 import { type Column, PagedTable, Rows, Search } from '../components/table.tsx';
@@ -114,8 +114,18 @@ export function ArchivePage({ name }: { name: string }) {
       onChange={({ currentTarget }) => setTimes({ ...times, [field]: Date.parse(currentTarget.value) || '' })}
     />
   );
+  const deletion = (
+    <Action
+      label="Delete archive"
+      kind="danger"
+      confirm={name}
+      {...previewed('DELETE', path`/archives/${name}`, { after: () => location.assign('#/archive') })}
+    >
+      All archived messages are deleted. The topic and its messages stay.
+    </Action>
+  );
   return (
-    <Page title={`Archive of ${name}`}>
+    <Page title={`Archive of ${name}`} actions={deletion}>
       <Card>
         <div class="toolbar">
           <Search label="Exact key" name="key" />

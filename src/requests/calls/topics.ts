@@ -153,6 +153,14 @@ export const topicCalls = {
     request: { name: topicName },
     reply: {},
   }),
+  /** Deletes what has been archived under a topic's name. The topic need not exist. */
+  deleteArchive: destructiveCall({
+    kind: 26,
+    effect: 'destroy',
+    needs: onTopic('delete'),
+    request: { name: topicName },
+    reply: {},
+  }),
   describeTopic: call({
     kind: 9,
     effect: 'read',

@@ -196,6 +196,13 @@ async function mirrorFromPeer(name: string): Promise<void> {
 const SCENARIOS: Scenarios = {
   deleteTopic: async (name) => ({ ...(await topic(name)), request: { call: 'deleteTopic', name } }),
   emptyTopic: async (name) => ({ ...(await topic(name)), request: { call: 'emptyTopic', name } }),
+  async deleteArchive(name) {
+    const rest = await topic(name);
+    await admin.alterTopic(name, { settings: { archive: true } });
+    const state = async () => (await api(`GET /archives/${name}/messages`)).items.length;
+    await until(async () => (await state()) === 3, { retryErrors: true });
+    return { ...rest, state, protections: [protectTopic(name)], request: { call: 'deleteArchive', name } };
+  },
   alterTopic: [
     // By default, an age limit waits for queues.
     async (name) => ({

@@ -39,7 +39,12 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
     ...['cluster throttle', 'PUT /cluster/throttle', 'DELETE /cluster/throttle'],
   ],
   'They repair a cluster that has lost disks, and the test loses none.': ['cluster recover', 'cluster salvage'],
-  'They need a remote store, which the application does not use.': ['archive restore', 'POST /archives/{}/restore'],
+  'They need a remote store, which the application does not use.': [
+    'archive delete',
+    'archive restore',
+    'DELETE /archives/{}',
+    'POST /archives/{}/restore',
+  ],
   'They decide who may connect and act, and touch no message or position. The tests of rights cover them.': [
     ...['acl allow', 'acl assign', 'acl deny', 'acl remove', 'POST /acls', 'DELETE /acls'],
     ...['user add', 'user alter', 'user delete', 'POST /users', 'PATCH /users/{}', 'DELETE /users/{}'],

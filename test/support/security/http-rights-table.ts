@@ -151,6 +151,7 @@ const API: Record<string, HttpRow> = {
   'DELETE /repeats': ['delete topic t', { query: 'topic=t&name=r' }],
   // archives, of which this node has none
   'GET /archives': [''],
+  'DELETE /archives/:topic': ['delete topic t', MISSING],
   'GET /archives/:topic/messages': ['read topic t', MISSING],
   'POST /archives/:topic/restore': ['read topic t', { ...MISSING, body: { into: 't' } }],
   // schemas

@@ -187,6 +187,7 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
       ['alter topic made, alterConfigs topic made', { name: 'made', partitions: 2, settings: { retentionMs: 60_000 } }],
     ],
     deleteTopic: [['delete topic made', { name: 'made' }]],
+    deleteArchive: [['delete topic t', { name: 't', validateOnly: true }]],
     emptyTopic: [['delete topic t', { name: 't', validateOnly: true }]],
     describeTopic: [[DESCRIBE, { name: 't' }]],
     dependents: [

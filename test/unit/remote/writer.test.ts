@@ -86,7 +86,7 @@ class World {
   async offsets(query: Partial<ArchiveQuery> = {}): Promise<number[]> {
     const offsets: number[] = [];
     for (let cursor: string | null = '0:0'; cursor !== null; ) {
-      const page = await searchArchive(this.reader, [this.head], { topic: 't', limit: 70, cursor, ...query });
+      const page = await searchArchive(this.reader, [this.head], { limit: 70, cursor, ...query });
       offsets.push(...page.items.map(({ message }) => message.offset));
       cursor = page.cursor;
     }

@@ -136,6 +136,7 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
   ),
   deleteTopic: call('deleteTopic', { name: topicOrGroup }),
   emptyTopic: call('emptyTopic', { name: topicOrGroup }),
+  deleteArchive: call('deleteArchive', { name: topicOrGroup }),
   describeTopic: call('describeTopic', { name: topicOrGroup }),
   dependents: call('dependents', { of: fc.constantFrom(...SUBJECT_KINDS), name: topicOrGroup }),
   previewDeleteTopics: call('previewDeleteTopics', { names: fc.array(topicOrGroup, { maxLength: 3 }) }),
@@ -213,6 +214,7 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   alterTopic: call('alterTopic', { topic }),
   deleteTopic: call('deleteTopic', { topic }),
   emptyTopic: call('emptyTopic', {}),
+  deleteArchive: call('deleteArchive', {}),
   dependents: call('dependents', {
     dependents: fc.array(record({ ...consumer, unconsumed: safe })),
     notes: fc.array(words),
