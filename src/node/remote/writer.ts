@@ -6,7 +6,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { OBJECT_BYTES, type RemoteHead, type Retention, type SyncCall } from '../../model/topics/remote.ts';
-import { type ObjectStore, putVerified } from '../../object-stores/store.ts';
+import { type ObjectStore, putVerified, StoreError } from '../../object-stores/store.ts';
 import { type DataObject, frame, type Index, newestOf, type Summary, totalBytes } from './format.ts';
 import { buildObject, type ReadPartition } from './object-builder.ts';
 import type { RemoteReader } from './reader.ts';
@@ -35,9 +35,15 @@ const newName = ({ sequence }: RemoteHead, type: 'data' | 'index'): string =>
 
 type Kept = Pick<SyncCall, 'keepFrom' | 'neededFrom'>;
 
+/** For `catch`. A lost object is one that no retry will bring back. */
+function nullIfLost(error: unknown): null {
+  if (error instanceof StoreError && (error.kind === 'missing' || error.kind === 'corrupt')) return null;
+  throw error;
+}
+
 /** @param bytes the size of the log from this object on. */
 function hasExpired(
-  object: DataObject,
+  object: Summary,
   bytes: number,
   limits: Retention,
   { keepFrom, neededFrom = Infinity }: Kept,
@@ -61,8 +67,11 @@ export class RemoteWriter {
 
   /** Applies retention and uploads at most one data object. */
   async sync(call: SyncCall): Promise<RemoteHead> {
-    const head = await this.#prepare(call);
-    const draft = await this.#draft(head);
+    const prepared = await this.#prepare(call);
+    const draft = await this.#draft(prepared).catch(
+      (error) => nullIfLost(error) ?? this.#startOver(prepared, call, error),
+    );
+    const { head } = draft;
     await this.#expire(draft, call);
     const from = Math.max(head.end, head.kind === 'tier' ? call.localBegin : call.begin);
     if (from < call.uploadTo) await this.#upload(draft, from, call);
@@ -105,10 +114,15 @@ export class RemoteWriter {
 
   async #expiredTo(head: RemoteHead, retention: Retention, kept: Kept): Promise<number> {
     let [{ bytes }, before] = [head, 0];
-    for await (const object of this.#reader.objects(head, () => true)) {
-      if (object.end > head.begin && !hasExpired(object, bytes, retention, kept)) break;
-      bytes -= object.bytes;
-      before = object.end;
+    try {
+      for await (const object of this.#reader.objects(head, () => true)) {
+        if (object.end > head.begin && !hasExpired(object, bytes, retention, kept)) break;
+        bytes -= object.bytes;
+        before = object.end;
+      }
+    } catch (error) {
+      // The objects behind a lost index stay visible.
+      nullIfLost(error);
     }
     return before;
   }
@@ -118,9 +132,26 @@ export class RemoteWriter {
     return { head, pages: [...pages], objects: [...objects], obsolete: [] };
   }
 
+  /**
+   * Empties a log whose root index is lost, once no record depends on that index: each has been deleted, or is still in
+   * the local log, from which it is uploaded again. The remaining objects become orphans.
+   */
+  async #startOver(head: RemoteHead, { localBegin }: SyncCall, cause: StoreError): Promise<Draft> {
+    const isTier = head.kind === 'tier';
+    const lostTo = isTier ? Math.min(head.end, Math.max(localBegin, head.resumeAt)) : head.end;
+    if (head.begin < lostTo) {
+      const remedy = isTier ? `delete the partition's records before offset ${lostTo}` : 'delete the archive';
+      throw new StoreError(
+        cause.kind,
+        `the index is lost; to resume uploads, restore it or ${remedy} (${cause.message})`,
+      );
+    }
+    return this.#draft(await this.#commit({ ...head, root: null, end: head.begin, bytes: 0, maxTimestamp: -1 }));
+  }
+
   async #expire({ head, pages, objects, obsolete }: Draft, spared: Kept): Promise<void> {
     let { bytes } = head;
-    const dropExpired = (list: DataObject[]): void => {
+    const dropExpired = (list: Summary[]): void => {
       for (let first = list[0]; first !== undefined; first = list[0]) {
         if (first.end > head.begin && !hasExpired(first, bytes, head, spared)) return;
         bytes -= first.bytes;
@@ -128,7 +159,15 @@ export class RemoteWriter {
       }
     };
     for (let page = pages[0]; page !== undefined; page = pages[0]) {
-      const all = (await this.#reader.index(head, page.name)).objects;
+      const all = (await this.#reader.index(head, page.name).catch(nullIfLost))?.objects;
+      if (all === undefined) {
+        // A lost page expires as a whole, and does not hold up uploads until then.
+        const lost = [page];
+        dropExpired(lost);
+        if (lost.length > 0) return;
+        pages.shift();
+        continue;
+      }
       const kept = [...all];
       dropExpired(kept);
       if (kept.length === all.length) return;

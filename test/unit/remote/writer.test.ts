@@ -10,7 +10,7 @@ import { searchArchive } from '../../../src/node/remote/archive.ts';
 import { frame, hashKey, uint32s, unframe } from '../../../src/node/remote/format.ts';
 import { RemoteReader } from '../../../src/node/remote/reader.ts';
 import { RemoteWriter } from '../../../src/node/remote/writer.ts';
-import type { ObjectStore } from '../../../src/object-stores/store.ts';
+import { type ObjectStore, StoreError } from '../../../src/object-stores/store.ts';
 import { BATCH_HEADER_BYTES, stampBatch } from '../../../src/records/batch.ts';
 import { BatchBuilder } from '../../../src/records/batch-builder.ts';
 import type { RecordHeader } from '../../../src/records/record.ts';
@@ -49,7 +49,8 @@ class World {
   readonly objects = new Map<string, Buffer>();
   readonly store: ObjectStore = {
     put: async (key, bytes) => void this.objects.set(key, Buffer.from(bytes)),
-    get: async (key, [at, length] = [0, 1e9]) => (this.objects.get(key) as Buffer).subarray(at, at + length),
+    get: async (key, [at, length] = [0, 1e9]) =>
+      this.objects.get(key)?.subarray(at, at + length) ?? Promise.reject(new StoreError('missing', key)),
     list: async (folder) => [...this.objects.keys()].map((key) => key.slice(folder.length + 1)),
     entries: () => Promise.reject(new Error('the writer needs only names')),
     delete: async (key) => void this.objects.delete(key),
@@ -133,6 +134,30 @@ test('retention by size and age works across index pages, and stops at records t
   t.deepEqual(await world.offsets(), upTo(300).slice(150));
   await world.sync(300, { retention: { ...FOREVER, retentionMs: 1 } });
   t.is(world.objects.size, 0);
+});
+
+test('after the loss of the root index, uploads resume once the records that are not local have been deleted', async (t) => {
+  const world = new World();
+  world.head = { ...world.head, kind: 'tier' };
+  await world.sync(10);
+  world.objects.clear();
+  await t.throwsAsync(world.sync(12, { localBegin: 6 }), { message: /records before offset 6/ });
+  await world.writer.trim(world.head, 6);
+  await world.sync(12, { begin: 6, localBegin: 6, hides: { ...FOREVER, retentionBytes: 1e9 } });
+  t.deepEqual(await world.offsets(), upTo(12).slice(6));
+});
+
+test('a lost page of the index does not stop uploads, and goes with its records', async (t) => {
+  const world = new World();
+  for (const end of upTo(151)) await world.sync(end, { localBegin: end - 1 });
+  const [page] = (await world.reader.index(world.head, world.head.root)).pages;
+  t.true(world.objects.delete(`${world.head.folder}/${page?.name}`));
+  t.like(await world.sync(151, { localBegin: 150 }), { begin: 0, end: 151 });
+  await world.writer.trim(world.head, 130);
+  await world.sync(152, { localBegin: 151 });
+  await world.writer.collectOrphans(world.head);
+  t.deepEqual(await world.offsets(), upTo(152).slice(130));
+  t.is(world.objects.size, 23);
 });
 
 test('a search by key and id agrees with one in the topic, also past undecodable batches', async (t) => {
