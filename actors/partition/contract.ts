@@ -124,6 +124,8 @@ type PartitionCall =
       readonly bytesMax: number;
       /** For `__consumer_offsets`, which shows only the groups that the reader may describe. */
       readonly principal?: Principal;
+      /** Refuses at once, with `isInTier`, if the records would have to come from the remote store. */
+      readonly localOnly?: boolean;
     } & Isolation)
   /** Optional hint that fetched records were written to the socket, so read-ahead can continue. No reply. */
   | { readonly type: 'taken'; readonly request: number }
@@ -265,7 +267,7 @@ export type PartitionResponse =
       readonly end?: Offset;
     }
   | { readonly type: 'trimmed'; readonly request: number; readonly begin: Offset }
-  | { readonly type: 'refused'; readonly request: number; readonly fault: Fault };
+  | { readonly type: 'refused'; readonly request: number; readonly fault: Fault; readonly isInTier?: true };
 
 /** Sent by the metadata cache in reply to `subscribePartition`, and again on every change. */
 export type PartitionConfiguration =

@@ -7,7 +7,7 @@ import type { ArenaRef } from '../../runtime/actor.ts';
 import { assert, unreachable } from '../../src/base/assert.ts';
 import { NumberMap } from '../../src/base/number-map.ts';
 import { compileFilter } from '../../src/filter/filter.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { FETCH_SESSIONS_MAX, PARTITIONS_PER_REQUEST_MAX, UNSENT_BYTES_MAX } from '../../src/model/limits.ts';
 import { epochRefusal } from '../../src/model/topics/epoch-history.ts';
 import { OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
@@ -21,6 +21,7 @@ import { leaderOfReadable, locateReadable } from './readable.ts';
 import { type Done, NO_HOLDS, RESPONSE_MS_MAX, type RequestContext, refuse } from './request-context.ts';
 
 type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
+type Refused = Extract<PartitionResponse, { readonly type: 'refused' }>;
 type Ready = Extract<PartitionResponse, { readonly type: 'ready' }>;
 
 /** Limit on pending `taken` hints, which accumulate while a client is not reading. */
@@ -29,6 +30,10 @@ const HINTS_MAX = 1_024;
 const TAKEN: PartitionRequest = { type: 'taken', request: 0 };
 
 const POLL_REPORT_MS = 5_000;
+/** How long a fetch waits for the remote store. This is the default of Kafka's `remote.fetch.max.wait.ms`. */
+const REMOTE_WAIT_MS = 500;
+const REMOTE_RETRY_MS = 1_000;
+const STORE_FAULTS: readonly FaultCode[] = ['STORAGE_FAILED', 'TIMED_OUT', 'OVERLOADED'];
 
 const filterBytes = (filter = ''): number => 2 * filter.length;
 
@@ -207,6 +212,9 @@ export class Fetches {
         this.#readsWaiting.push({ session, read: effect });
         this.readOn();
         break;
+      case 'timeRemoteReads':
+        this.#after(REMOTE_WAIT_MS, session, () => session.machine.leaveRemoteReads(effect.token));
+        break;
       case 'watch':
         this.#watch(session, effect);
         break;
@@ -222,6 +230,12 @@ export class Fetches {
       default:
         unreachable(effect);
     }
+  }
+
+  #after(ms: number, session: OpenSession, input: () => void): void {
+    this.#context.actor.alarm(this.#context.monotonic() + ms, () => {
+      if (this.#sessions.get(session.number) === session) this.#step(session, input);
+    });
   }
 
   #locate(session: OpenSession, of: FetchPartition): void {
@@ -269,24 +283,26 @@ export class Fetches {
   }
 
   #read(session: OpenSession, effect: Read, follower = this.#readsFollower(session, effect.of)): void {
-    const { of, offset, bytesMax, uncommitted } = effect;
+    const { of, offset, bytesMax, uncommitted, localOnly } = effect;
     of.atFollower = follower;
     const principal = of.topic === OFFSETS_TOPIC.id ? this.#context.principal?.() : undefined;
-    this.#bytesHeld += bytesMax;
+    // A remote read may hang, and returns only one block of its object.
+    const heldBytes = of.isRemote ? 0 : bytesMax;
+    this.#bytesHeld += heldBytes;
     const { flushed } = session;
     const { leaderEpoch } = of;
-    const read = { type: 'read', offset, bytesMax, uncommitted, flushed, follower, leaderEpoch } as const;
+    const read = { type: 'read', offset, bytesMax, uncommitted, flushed, follower, leaderEpoch, localOnly } as const;
     this.#context.actor.ask<PartitionRequest, Records>(
       this.#address(of),
       principal === undefined ? read : { ...read, principal },
       filtering(session.filter, (response) => {
-        this.#bytesHeld -= bytesMax;
+        this.#bytesHeld -= heldBytes;
         // The leader has the last word on errors, and only it knows whether a new position is beyond the end.
         if (follower && session.isNearby && (response.type === 'refused' || (!of.hasOffsets && offset > response.end)))
           return this.#read(session, effect, false);
         this.#step(session, () => {
           const denied = this.#context.denyRead?.(of.topic);
-          if (response.type === 'refused') session.machine.failed(of, response.fault);
+          if (response.type === 'refused') this.#readRefused(session, of, response);
           else if (denied) {
             response.arenaRef?.release();
             session.machine.failed(of, denied);
@@ -299,6 +315,18 @@ export class Fetches {
       }),
       this.#context.monotonic() + RESPONSE_MS_MAX,
     );
+  }
+
+  /**
+   * Some clients discard a whole response or back off if one partition has an error. So while a session has other topics,
+   * it repeats a failed remote read itself. The node's status and an alert report the failure.
+   */
+  #readRefused(session: OpenSession, of: FetchPartition, { fault: cause, isInTier }: Refused): void {
+    const { machine } = session;
+    if (isInTier) machine.needsRemoteRead(of);
+    else if (of.isRemote && STORE_FAULTS.includes(cause.code) && machine.hasOtherTopicThan(of))
+      this.#after(REMOTE_RETRY_MS, session, () => machine.needsRemoteRead(of));
+    else machine.failed(of, cause);
   }
 
   #queueHint(of: FetchPartition): void {

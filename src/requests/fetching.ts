@@ -2,6 +2,11 @@
  * State machine of an incremental fetch session. It tracks a consumer's position in each partition and builds the
  * responses. Partitions with data are read round-robin; an idle partition costs one watch and no work per fetch. I/O is
  * requested through effects, and records are never copied.
+ *
+ * A remote store may hang, which must not hold up the partitions that do not need it (KIP-1018). A read therefore asks
+ * for local records only. A partition whose records are in its tier says so at once, and gets a remote read, which has
+ * its own queue and limit. A fetch waits only briefly for its remote reads, and then leaves them behind. Their records
+ * go into whichever fetch is in progress when they arrive, or else are read again.
  */
 import { assert } from '../base/assert.ts';
 import type { Fault, FaultCode } from '../model/faults.ts';
@@ -19,6 +24,7 @@ const READS_MAX = 4;
  */
 const SHORT_READ_BYTES = 32 * KIB;
 const SHORT_READS_MAX = 128;
+const REMOTE_READS_MAX = 4;
 const NO_BYTES = new Uint8Array(0);
 /** These also withhold the partition's records that the fetch has collected. Other faults follow those records. */
 const OUTDATING: readonly FaultCode[] = ['FENCED_LEADER_EPOCH', 'NOT_LEADER', 'UNKNOWN_PARTITION'];
@@ -47,10 +53,14 @@ export class FetchPartition implements TopicIdPartition {
   /** Bytes returned in the fetch with the sequence number below. */
   bytesReturned = 0;
   lastFetch = 0;
+  /** A read is in flight, even if the partition is `gone`. */
+  isReading = false;
   /** Response bytes reserved for the read in flight. */
   reserved = 0;
   /** The next read, or the one in flight, is a short one. */
   isShort = false;
+  /** The next read, or the one in flight, is a remote one. */
+  isRemote = false;
   /** The partition's records did not fit in the previous response. */
   isDeferred = false;
   /** Why the partition was removed, if that also outdates its records. */
@@ -78,7 +88,11 @@ export type FetchEffect<Hold> =
       readonly offset: Offset;
       readonly bytesMax: number;
       readonly uncommitted: boolean;
+      /** If the records are only in the tier, the caller reports that with `needsRemoteRead`. */
+      readonly localOnly: boolean;
     }
+  /** The fetch has started its first remote read. The caller reports the end of the wait with `leaveRemoteReads`. */
+  | { readonly type: 'timeRemoteReads'; readonly token: number }
   | {
       readonly type: 'watch';
       readonly of: FetchPartition;
@@ -124,6 +138,8 @@ interface Fetch<Hold> {
   expired: boolean;
   /** Start no more reads, and respond with the records collected so far. */
   cut: boolean;
+  /** Whether the fetch has started a remote read, and whether it still waits for those. */
+  remoteReads: 'none' | 'awaited' | 'left';
   /** Number of partitions moved to the front of the queue. They keep their order, for fairness. */
   deferred: number;
   bytes: number;
@@ -143,6 +159,10 @@ export class FetchSession<Hold> {
    * each old-generation table keeps its successor alive.
    */
   readonly #ready: FetchPartition[] = [];
+  /** The same for remote reads. */
+  readonly #readyRemote: FetchPartition[] = [];
+  /** The remote reads in flight that the fetch waits for. */
+  readonly #awaitedRemote = new Set<FetchPartition>();
   /** Partitions that have more data, but must wait for the next response. */
   readonly #exhausted = new Set<FetchPartition>();
   /** Partitions first read since the previous response, and those with a new end. */
@@ -157,6 +177,7 @@ export class FetchSession<Hold> {
   #number = 0;
   #reads = 0;
   #shortReads = 0;
+  #remoteReads = 0;
   #reserved = 0;
   #locating = 0;
   /** The isolation level is read_uncommitted. */
@@ -176,6 +197,11 @@ export class FetchSession<Hold> {
 
   get partitions(): Iterable<FetchPartition> {
     return this.#partitions.values();
+  }
+
+  hasOtherTopicThan({ topic }: FetchPartition): boolean {
+    for (const entry of this.#partitions.values()) if (entry.topic !== topic) return true;
+    return false;
   }
 
   /** Number of partitions, including those that the queued fetch will add. */
@@ -202,6 +228,29 @@ export class FetchSession<Hold> {
   expire(token: number): void {
     if (this.#fetch === null || this.#fetch.token !== token) return;
     this.#fetch.expired = true;
+    this.#advance();
+  }
+
+  /** Called instead of `records` if the records are only in the tier, and to repeat a remote read. */
+  needsRemoteRead(entry: FetchPartition): void {
+    this.#finishRead(entry);
+    if (entry.state !== 'gone') this.#queueRemote(entry);
+    this.#advance();
+  }
+
+  #queueRemote(entry: FetchPartition): void {
+    entry.state = 'ready';
+    entry.isRemote = true;
+    if (entry.isDeferred) this.#readyRemote.unshift(entry);
+    else this.#readyRemote.push(entry);
+  }
+
+  /** Called when the fetch has waited long enough for the remote store. */
+  leaveRemoteReads(token: number): void {
+    if (this.#fetch === null || this.#fetch.token !== token) return;
+    this.#fetch.remoteReads = 'left';
+    for (const entry of this.#awaitedRemote) this.#unreserve(entry);
+    this.#awaitedRemote.clear();
     this.#advance();
   }
 
@@ -240,7 +289,9 @@ export class FetchSession<Hold> {
    * @returns whether the records were added to the response.
    */
   records(entry: FetchPartition, read: Records, hold: Hold | undefined): boolean {
+    const { isRemote } = entry;
     this.#finishRead(entry);
+    this.#beginTurn(entry);
     const hasNewEnd = this.#reportsEnds && entry.hasOffsets && read.bytes.length === 0 && read.end !== entry.end;
     if (!entry.hasOffsets || (hasNewEnd && !entry.hasNewEnd)) this.#seen.push(entry);
     entry.hasNewEnd ||= hasNewEnd;
@@ -257,7 +308,8 @@ export class FetchSession<Hold> {
       // The partition has had its turn. Others may still fill the response.
       entry.state = 'ready';
       this.#exhausted.add(entry);
-    } else if (isLate) this.#defer(fetch, entry);
+    } else if (isLate) this.#defer(fetch, entry, isRemote);
+    else if (entry.state !== 'gone' && fetch === null) this.#queueRemote(entry);
     else if (entry.state !== 'gone') this.#advancePast(entry, read);
     this.#advance();
     return isGiven;
@@ -275,11 +327,12 @@ export class FetchSession<Hold> {
     entry.bytesReturned += read.scannedBytes ?? bytes.length;
   }
 
-  #defer(fetch: Fetch<Hold>, entry: FetchPartition): void {
+  #defer(fetch: Fetch<Hold>, entry: FetchPartition, isRemote: boolean): void {
     fetch.cut = true;
     entry.isDeferred = true;
     entry.state = 'ready';
-    this.#ready.splice(fetch.deferred++, 0, entry);
+    if (isRemote) this.#queueRemote(entry);
+    else this.#ready.splice(fetch.deferred++, 0, entry);
   }
 
   /**
@@ -287,18 +340,18 @@ export class FetchSession<Hold> {
    * completes and the read is deferred. Otherwise returns false, and the caller keeps the read waiting.
    */
   deferRead(entry: FetchPartition): boolean {
-    if (entry.state !== 'gone') {
-      if (this.#fetch === null || this.#fetch.bytes === 0) return false;
-      this.#defer(this.#fetch, entry);
-    }
+    const fetch = entry.state === 'gone' ? null : this.#fetch;
+    if (entry.state !== 'gone' && !fetch?.bytes) return false;
+    const { isRemote } = entry;
     this.#finishRead(entry);
+    if (fetch !== null) this.#defer(fetch, entry, isRemote);
     this.#advance();
     return true;
   }
 
   /** Removes the partition from the session and reports the error to the client. */
   failed(entry: FetchPartition, cause: Fault): void {
-    if (entry.state === 'reading' || entry.reserved > 0) this.#finishRead(entry);
+    if (entry.isReading) this.#finishRead(entry);
     if (entry.state !== 'gone') {
       if (OUTDATING.includes(cause.code)) entry.outdated = cause;
       if (this.#fetch === null) this.#pendingErrors.set(keyOf(entry), failedPart(entry, cause));
@@ -342,7 +395,7 @@ export class FetchSession<Hold> {
     this.#setIsolation(request.uncommitted ?? false);
     for (const added of request.add) this.#add(added);
     if (this.#exhausted.size > 0) {
-      for (const entry of this.#exhausted) this.#ready.push(entry);
+      for (const entry of this.#exhausted) (entry.isRemote ? this.#readyRemote : this.#ready).push(entry);
       this.#exhausted.clear();
     }
     this.#number++;
@@ -358,6 +411,7 @@ export class FetchSession<Hold> {
       strictLimits,
       expired: waitMs === 0,
       cut: false,
+      remoteReads: 'none',
       deferred: 0,
       bytes: 0,
       heldBytes: 0,
@@ -394,44 +448,85 @@ export class FetchSession<Hold> {
   #advance(): void {
     const fetch = this.#fetch;
     if (fetch === null) return;
-    for (let entry = this.#ready[0]; entry !== undefined; entry = this.#ready[0]) {
-      const space = fetch.bytesMax - fetch.bytes - this.#reserved;
-      const isBusy = entry.isShort ? this.#shortReads === SHORT_READS_MAX : this.#reads === READS_MAX;
-      if (fetch.cut || isBusy || space <= 0 || isResponseFull(fetch, entry.bytesMax)) break;
-      this.#ready.shift();
-      if (entry.state === 'gone') continue;
-      if (entry.lastFetch !== this.#number) {
-        entry.lastFetch = this.#number;
-        entry.bytesReturned = 0;
-      }
-      if (isPartitionFull(entry, fetch)) this.#exhausted.add(entry);
-      else this.#read(entry, Math.min(entry.bytesMax - entry.bytesReturned, space), space);
-    }
-    if (this.#reads + this.#shortReads > 0 || this.#locating > 0) return;
+    // The queues take turns in going first, so that neither can fill every response.
+    const isRemoteFirst = this.#number % 2 === 0;
+    if (isRemoteFirst) this.#startReads(fetch, this.#readyRemote);
+    this.#startReads(fetch, this.#ready);
+    if (!isRemoteFirst) this.#startReads(fetch, this.#readyRemote);
+    if (this.#reads + this.#shortReads + this.#awaitedRemote.size > 0 || this.#locating > 0) return;
     const full = fetch.bytes >= Math.min(fetch.bytesMin, fetch.bytesMax) || this.#exhausted.size > 0;
     if (full || fetch.cut || fetch.expired || fetch.parts.some((part) => part.fault !== undefined))
       this.#respond(fetch);
   }
 
+  #startReads(fetch: Fetch<Hold>, queue: FetchPartition[]): void {
+    for (let entry = queue[0]; entry !== undefined; entry = queue[0]) {
+      const space = fetch.bytesMax - fetch.bytes - this.#reserved;
+      if (fetch.cut || this.#isBusyFor(entry) || space <= 0 || isResponseFull(fetch, entry.bytesMax)) break;
+      queue.shift();
+      if (entry.state === 'gone') continue;
+      this.#beginTurn(entry);
+      if (isPartitionFull(entry, fetch)) this.#exhausted.add(entry);
+      else this.#read(fetch, entry, Math.min(entry.bytesMax - entry.bytesReturned, space), space);
+    }
+  }
+
+  #isBusyFor({ isRemote, isShort }: FetchPartition): boolean {
+    if (isRemote) return this.#remoteReads === REMOTE_READS_MAX;
+    return isShort ? this.#shortReads === SHORT_READS_MAX : this.#reads === READS_MAX;
+  }
+
+  /** Resets the count of returned bytes, if it is that of an earlier fetch. */
+  #beginTurn(entry: FetchPartition): void {
+    if (entry.lastFetch === this.#number) return;
+    entry.lastFetch = this.#number;
+    entry.bytesReturned = 0;
+  }
+
   /** A deferred partition reserves all remaining space, so that no other partition can displace it again. */
-  #read(entry: FetchPartition, allowed: number, space: number): void {
+  #read(fetch: Fetch<Hold>, entry: FetchPartition, allowed: number, space: number): void {
     const bytesMax = entry.isShort ? Math.min(allowed, SHORT_READ_BYTES) : allowed;
     entry.state = 'reading';
+    entry.isReading = true;
     entry.reserved = entry.isDeferred ? space : bytesMax;
     entry.isDeferred = false;
-    if (entry.isShort) this.#shortReads++;
-    else this.#reads++;
     this.#reserved += entry.reserved;
-    this.effects.push({ type: 'read', of: entry, offset: entry.next, bytesMax, uncommitted: this.#uncommitted });
+    if (entry.isRemote) this.#startRemoteRead(fetch, entry);
+    else if (entry.isShort) this.#shortReads++;
+    else this.#reads++;
+    // Native clients also open a session for a single read, and expect its records or its error.
+    const isSingleRead = this.#number === 1 && this.#partitions.size === 1 && !fetch.strictLimits;
+    const localOnly = !entry.isRemote && !isSingleRead;
+    const uncommitted = this.#uncommitted;
+    this.effects.push({ type: 'read', of: entry, offset: entry.next, bytesMax, uncommitted, localOnly });
+  }
+
+  #startRemoteRead(fetch: Fetch<Hold>, entry: FetchPartition): void {
+    this.#remoteReads++;
+    if (fetch.remoteReads === 'none') {
+      fetch.remoteReads = 'awaited';
+      this.effects.push({ type: 'timeRemoteReads', token: fetch.token });
+    }
+    if (fetch.remoteReads === 'awaited') this.#awaitedRemote.add(entry);
+    else this.#unreserve(entry);
   }
 
   #finishRead(entry: FetchPartition): void {
-    if (entry.isShort) this.#shortReads--;
+    assert(entry.isReading, 'a read completed twice');
+    if (entry.isRemote) {
+      this.#remoteReads--;
+      this.#awaitedRemote.delete(entry);
+    } else if (entry.isShort) this.#shortReads--;
     else this.#reads--;
+    entry.isReading = false;
+    entry.isRemote = false;
     entry.isShort = false;
+    this.#unreserve(entry);
+  }
+
+  #unreserve(entry: FetchPartition): void {
     this.#reserved -= entry.reserved;
     entry.reserved = 0;
-    assert(this.#reads >= 0 && this.#shortReads >= 0 && this.#reserved >= 0, 'a read completed twice');
   }
 
   #advancePast(entry: FetchPartition, { end, stable, next, bytes }: Records): void {

@@ -14,6 +14,7 @@ import type { RemoteLog } from './remote-log.ts';
 type Request<Type> = Extract<PartitionRequest, { type: Type }>;
 
 const TRIMS_MAX = 1_000;
+const IN_TIER = fault('UNAVAILABLE', 'the records are only in the remote store');
 
 export class TierRequests {
   readonly #context: Context<Continuation>;
@@ -37,6 +38,15 @@ export class TierRequests {
     const { offset, bytesMax } = message;
     const { head } = this.#tier;
     if (offset < log.firstOffset || offset >= this.#localBegin) return false;
+    if (message.localOnly) {
+      this.#context.reply<PartitionResponse>(from, {
+        type: 'refused',
+        request: message.request,
+        fault: IN_TIER,
+        isInTier: true,
+      });
+      return true;
+    }
     this.#tier.call({ type: 'read', head, offset, bytesMax }, (result) => {
       if (offset < log.firstOffset) {
         if (result.ok) this.#tier.returnLoan(result.value.loan);

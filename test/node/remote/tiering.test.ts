@@ -126,6 +126,42 @@ test.serial('without the store, a tiered topic keeps its segments and refuses wr
   await until('writes to resume', () => post('outage', 'again'), { accept: () => true, retryErrors: true });
 });
 
+test.serial("a consumer's other topics go on while the store fails, and its tiered topic follows", async (t) => {
+  const { client, kafka } = broker;
+  await offload('history', { ...TIERED, localRetentionMs: 1_000 });
+  await offloaded(client, 'history', 0);
+  await client.admin().createTopic('live');
+  const repair = breakStore('history');
+  const topics = ['history', 'live'];
+  const [viaKafka, viaNative] = [[], []] as [string[], string[]];
+  const consumer = kafka.consumer({
+    groupId: 'kafka',
+    maxWaitTimeInMs: 200,
+    retry: { retries: 0, restartOnFailure: async () => false },
+  });
+  t.teardown(() => consumer.disconnect());
+  await consumer.subscribe({ topics, fromBeginning: true });
+  await consumer.run({ eachMessage: async ({ topic }) => void viaKafka.push(topic) });
+  await using native = client.consumer({ topics, group: 'native', from: 'beginning' });
+  const reading = (async () => {
+    for await (const { topic } of native) if (viaNative.push(topic) === 102) break;
+  })();
+  const received = (topic: string, count: number) =>
+    until(`${count} messages of ${topic}`, async () => {
+      return [viaKafka, viaNative].every((seen) => seen.filter((name) => name === topic).length === count);
+    });
+  const problem = async () => (await client.admin().node()).storeProblem?.error ?? '';
+  for (const count of [1, 2]) {
+    await fill(client, 'live', count - 1, count);
+    await received('live', count);
+    await until('the failed read', async () => /read offset 0 of the tier of history/.test(await problem()));
+  }
+  repair();
+  await received('history', 100);
+  await reading;
+  t.is(viaKafka.length, 102);
+});
+
 test.serial('a corrupt object is not served', async (t) => {
   await offload('corrupt');
   for (const name of readdirSync(folderOf('corrupt')).filter((name) => name.endsWith('.data'))) {

@@ -38,6 +38,9 @@ class World {
   watched = 0;
   /** The size that partitions report for a new batch. */
   batchBytes: number | undefined;
+  /** The partitions whose records are only in the remote store, and the reads that wait for it. */
+  tiered: readonly number[] = [];
+  readonly remoteReads: (() => void)[] = [];
   #hold = 0;
 
   /** Simulates a full response buffer for the first pending read. */
@@ -58,6 +61,19 @@ class World {
   settle(): void {
     while (this.step());
   }
+  /** Lets the store answer until no read waits for it. */
+  settleRemote(): void {
+    for (this.settle(); this.remoteReads.length > 0; this.settle()) this.remoteReads.shift()?.();
+  }
+  /** Lets the fetch's waits end. */
+  elapse(token: number): void {
+    this.settle();
+    this.session.expire(token);
+    this.session.leaveRemoteReads(token);
+    this.settle();
+    this.session.leaveRemoteReads(token);
+    this.settle();
+  }
   append(partition: number, records: number): void {
     const end = (this.ends.get(partition) ?? 0) + records;
     this.ends.set(partition, end);
@@ -73,7 +89,9 @@ class World {
         else this.session.located(effect.of, id(effect.of.partition + 64));
         break;
       case 'read':
-        this.#read(effect.of, effect.offset, effect.bytesMax);
+        if (!this.tiered.includes(effect.of.partition)) this.#read(effect.of, effect.offset, effect.bytesMax);
+        else if (effect.localOnly) this.session.needsRemoteRead(effect.of);
+        else this.remoteReads.push(() => this.#read(effect.of, effect.offset, effect.bytesMax));
         break;
       case 'watch':
         this.watched++;
@@ -382,6 +400,42 @@ test('closing completes pending fetches, cancels watches and releases late reads
   t.is(world.session.size, 0);
 });
 
+test('a store that hangs delays one fetch of the local partitions, however many partitions need it', (t) => {
+  const world = new World();
+  world.tiered = Array.from({ length: 40 }, (_, n) => n + 1);
+  for (const n of [0, ...world.tiered]) world.append(n, 10);
+  world.session.fetch(1, fetchOf({ add: [...world.tiered, 0].map((n) => add(n)), bytesMax: 1_000 }));
+  world.settle();
+  world.session.leaveRemoteReads(1);
+  world.settle();
+  world.session.fetch(2, fetchOf());
+  world.append(0, 20);
+  world.settle();
+  t.deepEqual(
+    world.answers.map(({ parts }) => bytesOf(parts)),
+    [{ 0: 10 }, { 0: 20 }],
+  );
+  t.is(world.remoteReads.length, 4);
+  // These reads end between two fetches.
+  world.settleRemote();
+  t.is(world.holds.size, 0);
+  world.session.fetch(3, fetchOf());
+  world.settleRemote();
+  t.deepEqual(bytesOf(world.answers[2]?.parts ?? []), Object.fromEntries(world.tiered.map((n) => [n, 10])));
+});
+
+test('local and tiered backlogs both advance if each could fill every response', (t) => {
+  const world = new World();
+  world.tiered = [1, 2, 3, 4, 5, 6];
+  const all = [0, ...world.tiered];
+  for (const n of all) world.append(n, 100_000);
+  for (let token = 1; token <= 30; token++) {
+    world.session.fetch(token, fetchOf({ add: token === 1 ? all.map((n) => add(n)) : [], bytesMax: 1_000 }));
+    world.settleRemote();
+  }
+  t.deepEqual(Object.keys(bytesOf(world.answers.slice(10).flatMap(({ parts }) => parts))), all.map(String));
+});
+
 test('any interleaving delivers every record once and in order, and releases all memory', (t) => {
   const step = fc.oneof(
     fc.record({ do: fc.constant('append' as const), partition: fc.nat(4), records: fc.integer({ min: 1, max: 60 }) }),
@@ -389,54 +443,59 @@ test('any interleaving delivers every record once and in order, and releases all
     fc.record({ do: fc.constant('perform' as const), steps: fc.integer({ min: 1, max: 6 }) }),
     fc.record({ do: fc.constant('expire' as const) }),
     fc.record({ do: fc.constant('crowd' as const) }),
+    fc.record({ do: fc.constant('download' as const) }),
     fc.record({ do: fc.constant('seek' as const), partition: fc.nat(4), back: fc.nat(30) }),
   );
   fc.assert(
-    fc.property(fc.array(step, { maxLength: 60 }), fc.constantFrom(undefined, 10), (steps, batchBytes) => {
-      const world = new World();
-      world.batchBytes = batchBytes;
-      const next = [0, 0, 0, 0, 0];
-      let token = 1;
-      let reported = 0;
-      const check = (): void => {
-        for (; reported < world.answers.length; reported++)
-          for (const part of world.answers[reported]?.parts ?? []) {
-            const at = next[part.partition] ?? 0;
-            t.is(part.fault, undefined);
-            t.is(part.bytes[0], at % 251);
-            next[part.partition] = at + part.bytes.length;
+    fc.property(
+      fc.array(step, { maxLength: 60 }),
+      fc.constantFrom(undefined, 10),
+      fc.subarray([0, 1, 2, 3, 4]),
+      (steps, batchBytes, tiered) => {
+        const world = new World();
+        world.tiered = tiered;
+        world.batchBytes = batchBytes;
+        const next = [0, 0, 0, 0, 0];
+        let token = 1;
+        let reported = 0;
+        const check = (): void => {
+          for (; reported < world.answers.length; reported++)
+            for (const part of world.answers[reported]?.parts ?? []) {
+              const at = next[part.partition] ?? 0;
+              t.is(part.fault, undefined);
+              t.is(part.bytes[0], at % 251);
+              next[part.partition] = at + part.bytes.length;
+            }
+        };
+        world.session.fetch(token, fetchOf({ add: [0, 1, 2, 3, 4].map((n) => add(n, 0, 50)), waitMs: 0 }));
+        for (const one of steps) {
+          if (one.do === 'append') world.append(one.partition, one.records * 10);
+          else if (one.do === 'perform') for (let i = 0; i < one.steps; i++) world.step();
+          else if (one.do === 'expire') world.session.expire(token);
+          else if (one.do === 'crowd') world.crowd();
+          else if (one.do === 'download') world.remoteReads.shift()?.();
+          else {
+            world.elapse(token);
+            check();
+            if (one.do === 'seek') {
+              const to = Math.max(0, (next[one.partition] ?? 0) - one.back * 10);
+              next[one.partition] = to;
+              world.session.fetch(++token, fetchOf({ add: [add(one.partition, to, 50)], waitMs: 0 }));
+            } else world.session.fetch(++token, fetchOf({ bytesMin: one.bytesMin, bytesMax: one.bytesMax }));
           }
-      };
-      world.session.fetch(token, fetchOf({ add: [0, 1, 2, 3, 4].map((n) => add(n, 0, 50)), waitMs: 0 }));
-      for (const one of steps) {
-        if (one.do === 'append') world.append(one.partition, one.records * 10);
-        else if (one.do === 'perform') for (let i = 0; i < one.steps; i++) world.step();
-        else if (one.do === 'expire') world.session.expire(token);
-        else if (one.do === 'crowd') world.crowd();
-        else {
-          world.settle();
-          world.session.expire(token);
-          world.settle();
-          check();
-          if (one.do === 'seek') {
-            const to = Math.max(0, (next[one.partition] ?? 0) - one.back * 10);
-            next[one.partition] = to;
-            world.session.fetch(++token, fetchOf({ add: [add(one.partition, to, 50)], waitMs: 0 }));
-          } else world.session.fetch(++token, fetchOf({ bytesMin: one.bytesMin, bytesMax: one.bytesMax }));
         }
-      }
-      for (let left = 0; left < 400; left++) {
-        world.settle();
-        world.session.expire(token);
-        world.settle();
+        for (let left = 0; left < 400; left++) {
+          world.settleRemote();
+          world.elapse(token);
+          check();
+          world.session.fetch(++token, fetchOf({ waitMs: 0 }));
+        }
+        world.settleRemote();
         check();
-        world.session.fetch(++token, fetchOf({ waitMs: 0 }));
-      }
-      world.settle();
-      check();
-      for (let n = 0; n < 5; n++) t.is(next[n], world.ends.get(n) ?? 0);
-      t.is(world.holds.size, 0);
-    }),
+        for (let n = 0; n < 5; n++) t.is(next[n], world.ends.get(n) ?? 0);
+        t.is(world.holds.size, 0);
+      },
+    ),
     { numRuns: sized(37, 150) },
   );
 });
