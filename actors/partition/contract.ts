@@ -17,6 +17,7 @@ import type { Holder } from '../../src/model/topics/holders.ts';
 import { TOPIC_DEFAULTS, type TopicSettings } from '../../src/model/topics/topic.ts';
 import type { AppendRun } from '../../src/records/append-runs.ts';
 import type { BatchRange } from '../../src/records/batch-range.ts';
+import type { TierBounds } from '../../src/requests/calls/fetch.ts';
 import type { ProducerReport } from '../../src/requests/calls/transactions.ts';
 
 /** Reads stop at the last stable offset, or at the high watermark if `uncommitted` is set. */
@@ -153,6 +154,8 @@ type PartitionCall =
       readonly replicaEpoch?: Epoch | undefined;
       /** With `end`, from the replica's own node: the reply also has the log's `bounds`. */
       readonly withBounds?: true;
+      /** With `begin`: the reply of a tiered partition also has `tier`. */
+      readonly withTier?: true;
     } & Isolation)
   /**
    * Checks with a write quorum that this replica still leads → `found`, with the high watermark and the current epoch.
@@ -226,6 +229,7 @@ export type PartitionResponse =
       readonly timestamp: number;
       readonly epoch?: Epoch;
       readonly bounds?: LogBounds;
+      readonly tier?: TierBounds;
       /** From partition 0 of an ordered topic. */
       readonly ticket?: TopicSequence;
     }

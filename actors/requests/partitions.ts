@@ -86,12 +86,22 @@ export function offsets(context: RequestContext, request: RequestOf<'offsets'>, 
   askEach(
     context,
     asked,
-    ({ at, leaderEpoch }) =>
+    ({ at, leaderEpoch, withTier }) =>
       typeof at === 'object' && 'epoch' in at
         ? { type: 'epochEnd', epoch: at.epoch, leaderEpoch }
-        : { type: 'find', at: typeof at === 'string' ? at : at.timestamp, uncommitted, leaderEpoch },
-    ({ offset, timestamp, epoch }: Found) =>
-      epoch === undefined ? { offset, timestamp } : { offset, timestamp, epoch },
+        : {
+            type: 'find',
+            at: typeof at === 'string' ? at : at.timestamp,
+            uncommitted,
+            leaderEpoch,
+            ...(withTier && { withTier }),
+          },
+    ({ offset, timestamp, epoch, tier }: Found) => ({
+      offset,
+      timestamp,
+      ...(epoch !== undefined && { epoch }),
+      ...(tier && { tier }),
+    }),
     (parts) => done({ call: 'offsets', parts }, NO_HOLDS),
     'readable',
   );

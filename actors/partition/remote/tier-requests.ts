@@ -77,6 +77,12 @@ export class TierRequests {
     const { log, reads } = this.#parts;
     const { head } = this.#tier;
     const { at, request } = message;
+    if (message.withTier) {
+      const offset = log.firstOffset;
+      const tier = { localBegin: Math.max(offset, this.#localBegin), uploadedTo: Math.max(offset, head.end) };
+      this.#context.reply<PartitionResponse>(from, { type: 'found', request, offset, timestamp: -1, tier });
+      return true;
+    }
     if (at === 'begin' || at === 'end' || log.firstOffset >= this.#localBegin) return false;
     const time = at === 'newest' ? Math.max(0, head.maxTimestamp, newestTime(log)) : at;
     if (time > head.maxTimestamp) return false;

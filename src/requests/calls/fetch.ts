@@ -93,6 +93,14 @@ const fetched: Direction<Fetched> = {
   },
 };
 
+/** Reported for a lookup with `withTier`, if the partition is tiered. */
+export interface TierBounds {
+  /** The records before this offset are only in the remote store. */
+  readonly localBegin: number;
+  /** The records before this offset have been uploaded or deleted. */
+  readonly uploadedTo: number;
+}
+
 /** `newest` selects the first record with the maximum timestamp, and `epoch` the end of that leader epoch. Native clients have neither. */
 const anyOffsetAt: Shape<OffsetAt | 'newest' | { readonly epoch: number }> = offsetAt;
 
@@ -144,10 +152,17 @@ export const fetchCalls = {
     each: ['parts', 'describe'],
     large: (r) => r.parts.length > FEW_PARTITIONS,
     request: {
-      parts: parts(structOf({ ...partitionFields, at: anyOffsetAt, leaderEpoch })),
+      parts: parts(structOf({ ...partitionFields, at: anyOffsetAt, leaderEpoch, withTier: internal<boolean>() })),
       uncommitted: internal<boolean>(),
     },
-    reply: { parts: partitionResults({ offset, timestamp: offsetOrNone, epoch: internal<number>() }) },
+    reply: {
+      parts: partitionResults({
+        offset,
+        timestamp: offsetOrNone,
+        epoch: internal<number>(),
+        tier: internal<TierBounds>(),
+      }),
+    },
   }),
   /** Searches the committed records of one partition in offset order, for a `MessageQuery`. The work per request is bounded. */
   findMessages: call({

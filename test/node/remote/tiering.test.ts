@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import test from 'ava';
 import { statusText } from '../../../src/cli/commands/status.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { listOffsets } from '../../../src/protocols/kafka/calls/list-offsets.ts';
 import { forgetUndo } from '../../support/forget-undo.ts';
+import { Wire } from '../../support/kafka/wire.ts';
 import { type StoreServer, startFolder } from '../../support/object-stores.ts';
 import { checkEngine } from '../../support/remote/engine-suite.ts';
 import {
@@ -79,6 +81,22 @@ test.serial('settings that would lose tiered records are rejected', async (t) =>
   });
   await t.throwsAsync(admin.alterTopic('fixed', { settings: { cleanup: 'compact' } }), { message: /compaction/ });
   t.like(await admin.createTopic('shown', { settings: REMOTE }), { remoteEngine: true, settings: { engine: 'local' } });
+});
+
+test.serial('ListOffsets finds the first local offset, the last tiered one and the first to be uploaded', async (t) => {
+  const wire = await Wire.connect(Number(broker.node.broker.split(':')[1]));
+  t.teardown(() => wire.end());
+  const at = async (timestamp: number) => {
+    const topics = [{ name: 'bounds', partitions: [{ partitionIndex: 0, timestamp }] }];
+    const response = await wire.request(listOffsets, 11, { replicaId: -1, isolationLevel: 0, topics });
+    return response?.topics[0]?.partitions[0]?.offset;
+  };
+  const bounds = () => Promise.all([-2, -4, -5, -6].map(at));
+  await broker.client.admin().createTopic('bounds', { settings: { tiered: true, localRetentionMs: 1_000 } });
+  t.deepEqual(await bounds(), [0, 0, -1, 0]);
+  await fill(broker.client, 'bounds', 0, 5);
+  await offloaded(broker.client, 'bounds', 0);
+  t.deepEqual(await bounds(), [0, 5, 4, 5]);
 });
 
 test.serial('aborted transactions stay hidden in the tier, from any offset', async (t) => {

@@ -4,6 +4,7 @@
  */
 import type { Fault, Result } from '../../../model/faults.ts';
 import type { Epoch, PartitionIndex, Timestamp } from '../../../model/ids.ts';
+import type { TierBounds } from '../../../requests/calls/fetch.ts';
 import type { ReplyOf, RequestOf } from '../../../requests/request.ts';
 import { checkLeaderEpoch, namedEpoch } from '../broker-constants.ts';
 import { type ListOffsetsRequest, type ListOffsetsResponse, listOffsets } from '../calls/list-offsets.ts';
@@ -21,19 +22,22 @@ type ResponseEntry = ListOffsetsResponse['topics'][number]['partitions'][number]
 type RequestEntry = ListOffsetsRequest['topics'][number]['partitions'][number];
 
 const NEWEST = -3;
+const EARLIEST_LOCAL = -4;
+const LATEST_TIERED = -5;
+const EARLIEST_PENDING_UPLOAD = -6;
 
-type At = Part['at'] | 'tiered';
+type Query = Pick<Part, 'at' | 'withTier'>;
 
-/** Kafka's sentinel timestamps. Those marked `tiered` refer to tiered storage and find no offset. */
-const specials: Readonly<Record<number, { readonly at: At; readonly since: number }>> = {
-  [-1]: { at: 'end', since: 0 },
-  [-2]: { at: 'begin', since: 0 },
-  [NEWEST]: { at: 'newest', since: 7 },
-  // EARLIEST_LOCAL: equals the log start offset, because all data is local.
-  [-4]: { at: 'begin', since: 8 },
-  [-5]: { at: 'tiered', since: 9 },
-  // EARLIEST_PENDING_UPLOAD.
-  [-6]: { at: 'tiered', since: 11 },
+const OF_TIER: Query = { at: 'begin', withTier: true };
+
+/** Kafka's sentinel timestamps. */
+const specials: Readonly<Record<number, { readonly query: Query; readonly since: number }>> = {
+  [-1]: { query: { at: 'end' }, since: 0 },
+  [-2]: { query: { at: 'begin' }, since: 0 },
+  [NEWEST]: { query: { at: 'newest' }, since: 7 },
+  [EARLIEST_LOCAL]: { query: OF_TIER, since: 8 },
+  [LATEST_TIERED]: { query: OF_TIER, since: 9 },
+  [EARLIEST_PENDING_UPLOAD]: { query: OF_TIER, since: 11 },
 };
 
 export const serveListOffsets = service(listOffsets, function* (request, peer, version) {
@@ -84,14 +88,13 @@ function plan(
   if (epoch === undefined) return errors.UNKNOWN_TOPIC_OR_PARTITION;
   const error = checkLeaderEpoch(currentLeaderEpoch, epoch);
   if (error !== null) return error;
-  const at = atOf(timestamp, version);
-  if (at === undefined) return errors.UNSUPPORTED_VERSION;
-  if (at === 'tiered') return errors.NONE;
+  const query = queryOf(timestamp, version);
+  if (query === undefined) return errors.UNSUPPORTED_VERSION;
   const partition = partitionIndex as PartitionIndex;
   return {
     requested,
     epoch,
-    part: { topic: topic.value.id, partition, at, leaderEpoch: namedEpoch(currentLeaderEpoch) },
+    part: { topic: topic.value.id, partition, ...query, leaderEpoch: namedEpoch(currentLeaderEpoch) },
   };
 }
 
@@ -107,17 +110,32 @@ function responseOf(
     const isTooNew = errorCode === errors.OFFSET_NOT_AVAILABLE && version < NOT_AVAILABLE_SINCE;
     return failure(requested, isTooNew ? errors.LEADER_NOT_AVAILABLE : errorCode);
   }
-  const { timestamp, offset, epoch: leaderEpoch = epoch } = part;
+  const { timestamp, epoch: leaderEpoch = epoch } = part;
+  const offset = offsetOf(requested.timestamp, part.offset, part.tier);
   const response = failure(requested, errors.NONE);
   // No record is at or after the timestamp, or the log is empty.
   if ((requested.timestamp >= 0 || requested.timestamp === NEWEST) && timestamp < 0) return response;
-  return { ...response, timestamp, offset, leaderEpoch };
+  return offset < 0 ? response : { ...response, timestamp, offset, leaderEpoch };
 }
 
-function atOf(timestamp: number, version: number): At | undefined {
-  if (timestamp >= 0) return { timestamp: timestamp as Timestamp };
+/** KIP-405, KIP-1005 and KIP-1023. Returns -1 if the partition has no such offset. */
+function offsetOf(timestamp: number, found: number, tier: TierBounds | undefined): number {
+  switch (timestamp) {
+    case EARLIEST_LOCAL:
+      return tier?.localBegin ?? found;
+    case LATEST_TIERED:
+      return tier !== undefined && tier.uploadedTo > found ? tier.uploadedTo - 1 : -1;
+    case EARLIEST_PENDING_UPLOAD:
+      return tier?.uploadedTo ?? -1;
+    default:
+      return found;
+  }
+}
+
+function queryOf(timestamp: number, version: number): Query | undefined {
+  if (timestamp >= 0) return { at: { timestamp: timestamp as Timestamp } };
   const special = specials[timestamp];
-  return special !== undefined && version >= special.since ? special.at : undefined;
+  return special !== undefined && version >= special.since ? special.query : undefined;
 }
 
 function failure({ partitionIndex }: RequestEntry, errorCode: number): ResponseEntry {
