@@ -169,6 +169,15 @@ test('only the first batch of a ShareFetch may exceed MaxBytes, and batches are 
   t.deepEqual(await member.fetch(wire, 2, { maxBytes: 2 * pair.length }), [range(4, 7)]);
 });
 
+test('the configs for renewals and for copying dead letters accept only true', async (t) => {
+  const wire = await own.wire(t);
+  for (const name of ['share.renew.acknowledge.enable', 'errors.deadletterqueue.copy.record.enable']) {
+    const set = (value: string) => alter(wire, resources.GROUP, 'switches', [name, operations.SET, value]);
+    t.deepEqual([await set('true'), await set('false')], [errors.NONE, errors.INVALID_CONFIG]);
+    t.like(await configValues(wire, resources.GROUP, 'switches'), { [name]: 'true' });
+  }
+});
+
 test('a share group reads open and aborted transactions unless it is set to read_committed', async (t) => {
   const wire = await own.wire(t);
   const { topic, member: dirty } = await joinEmpty(wire);

@@ -78,7 +78,13 @@ const CONFIGS = new Map<string, ShareConfig>(
   } satisfies Record<string, ShareConfig>),
 );
 
-export const shareConfigNames: readonly string[] = [...CONFIGS.keys()];
+/** Switches of Kafka for what a share group here always does. */
+const ALWAYS_ON = new Map([
+  ['share.renew.acknowledge.enable', 'A share consumer can always renew its record locks.'],
+  ['errors.deadletterqueue.copy.record.enable', 'A dead letter always has the key and the value of its record.'],
+]);
+
+export const shareConfigNames: readonly string[] = [...CONFIGS.keys(), ...ALWAYS_ON.keys()];
 
 export const hasShareConfigs = (definition: QueueDefinition): boolean =>
   showShareConfigs(definition).some(({ source }) => source === configSources.group);
@@ -88,17 +94,22 @@ export function showShareConfigs(definition: QueueDefinition): DescribedConfig[]
   const values = { ...QUEUE_DEFAULTS, ...SHARE_DEFAULTS, ...own, isolation: isolationOf(definition) };
   const { offsetResetText = '' } = values;
   const isTextCurrent = parseOffsetReset(offsetResetText) === values.offsetReset;
-  return [...CONFIGS].map(([name, { setting, type, about, show }]) => ({
+  const stored = [...CONFIGS].map(([name, { setting, type, about, show }]) => ({
     name,
     type,
     about,
     value: setting === 'offsetReset' && isTextCurrent ? offsetResetText : show(values[setting]),
     source: setting in own ? configSources.group : configSources.byDefault,
   }));
+  const alwaysOn = { type: configTypes.boolean, value: 'true', source: configSources.byDefault };
+  return [...stored, ...Array.from(ALWAYS_ON, ([name, about]) => ({ name, about, ...alwaysOn }))];
 }
 
 /** Converts the share configs among `given`. Returns null if there are none. */
 export function shareChangeOf(group: string, given: readonly ConfigEntry[]): Result<RequestOf<'defineQueue'> | null> {
+  for (const { name, value } of given)
+    if (ALWAYS_ON.has(name) && value !== null && value.trim().toLowerCase() !== 'true')
+      return failed('INVALID_SETTING', `${name} must be true, not ${JSON.stringify(value)}. ${ALWAYS_ON.get(name)}`);
   if (!given.some(({ name }) => CONFIGS.has(name))) return ok(null);
   const [settings, share] = [{}, {}];
   const unset: string[] = [];
