@@ -319,7 +319,7 @@ async function runIn(
     : undefined;
   const ending = new AbortController();
   if (plan.remoteChannel)
-    await (await import('./node/remote/probe.ts')).probeStore(settings, plan.remoteChannel, ending.signal);
+    await (await import('./node/remote/probe.ts')).probeStore(host, plan.remoteChannel, ending.signal);
   if (tlsOf(settings) || clusterTlsOf(settings))
     (await import('./node/certificate-expiries.ts')).followExpiries(settings, plan.certificateExpiries, ending.signal);
   const admin = await serve(

@@ -4,6 +4,7 @@ import type { Readable } from 'node:stream';
 import { S3, type S3ServiceException } from '@aws-sdk/client-s3';
 import { HttpClient } from '../client/http/http-client.ts';
 import type { RemoteSettings } from '../settings/remote.ts';
+import { ARCHIVE_CLASS, harmfulAmong } from './s3-lifecycle.ts';
 import { type Attempt, nullIfMissing, type ObjectStore, readBody, type StoreEntry, StoreError } from './store.ts';
 
 /** These have status 400 or 403, although a retry can succeed. The SDK corrects its clock and renews credentials. */
@@ -11,7 +12,6 @@ const TEMPORARY =
   /^(RequestTimeout|BadDigest|IncompleteBody|RequestTimeTooSkewed|RequestExpired|RequestInTheFuture|ExpiredToken|TokenRefreshRequired|SlowDown|Throttl|RequestThrottled|RequestLimitExceeded)/;
 /** How Huawei OBS, Alibaba OSS and Tencent COS refuse a bucket in the path. */
 const NEEDS_BUCKET_IN_HOST = /^(VirtualHostDomainRequired|SecondLevelDomainForbidden|PathStyleDomainForbidden)$/;
-const ARCHIVE_CLASS = /^(GLACIER|DEEP_ARCHIVE)$/i;
 /** A listing does not show the tier within Intelligent-Tiering, and other stores have classes of their own. */
 const READABLE_CLASS = /^(STANDARD|STANDARD_IA|ONEZONE_IA|REDUCED_REDUNDANCY|GLACIER_IR|EXPRESS_ONEZONE|)$/i;
 /** As in the SDK's own handler. */
@@ -130,6 +130,14 @@ export function s3Store(url: URL, settings: RemoteSettings, attempt: Attempt, cl
         const expiresAt = Date.parse(/expiry-date="([^"]+)"/.exec(found.Expiration ?? '')?.[1] ?? '');
         return { expiresAt, lockedUntil: Number(found.ObjectLockRetainUntilDate) };
       }),
+    async harmfulRules(folders) {
+      // A bucket without rules responds with 404.
+      const found = await send(() => client.getBucketLifecycleConfiguration({ Bucket })).catch(nullIfMissing);
+      return harmfulAmong(
+        found?.Rules ?? [],
+        folders.map((folder) => `${locate(folder).Key}/`),
+      );
+    },
     entries,
     list: async (folder) => (await entries(folder)).map(({ name }) => name),
     async delete(key) {

@@ -20,6 +20,12 @@ export interface Lifetime {
   readonly lockedUntil: number;
 }
 
+/** A lifecycle rule's id, and what it does to objects. */
+export interface HarmfulRule {
+  readonly rule: string;
+  readonly action: string;
+}
+
 export interface ObjectStore {
   /** Resolves once the object is durable. Readers never see a part of it, even if the call fails or is killed. */
   put(key: string, bytes: Uint8Array): Promise<void>;
@@ -46,6 +52,8 @@ export interface ObjectStore {
    * checks and repairs the bytes that it stores.
    */
   inspect?(key: string, isEmpty: boolean): Promise<Lifetime>;
+  /** The lifecycle rules that may delete or archive objects in these folders. Only S3 has it, and it needs a right of its own. */
+  harmfulRules?(folders: readonly string[]): Promise<HarmfulRule[]>;
 }
 
 /** Runs one request, and retries it if the failure is temporary. */

@@ -9,6 +9,7 @@ import { pruneBackups } from '../../../src/backup/prune.ts';
 import { RunProgress } from '../../../src/backup/run.ts';
 import { openTarget } from '../../../src/backup/target.ts';
 import { MIB } from '../../../src/model/limits.ts';
+import { probeStore } from '../../../src/node/remote/probe.ts';
 import { openStore } from '../../../src/object-stores/open.ts';
 import { resolveSettings, thisMachine } from '../../../src/settings/config.ts';
 import { serveHttp } from '../../support/http-servers.ts';
@@ -150,6 +151,39 @@ test('a store that does not answer does not hold up the start, and is reported a
   await until('the metric', async () =>
     /^callboard_remote_store_failing_seconds/m.test(await (await get('/metrics')).text()),
   );
+});
+
+test('S3: a node warns of the lifecycle rules that can harm its objects, and of no others', async (t) => {
+  const expiry = '<Expiration><Days>30</Days></Expiration>';
+  const moveTo = (name: string) => `<Transition><Days>0</Days><StorageClass>${name}</StorageClass></Transition>`;
+  const filter = (content: string) => `<Filter>${content}</Filter>`;
+  const harmful = {
+    prefix: filter('<Prefix>data/tier/orders-</Prefix>') + expiry,
+    size: filter('<ObjectSizeGreaterThan>131072</ObjectSizeGreaterThan>') + expiry,
+    both: filter('<And><Prefix>da</Prefix><ObjectSizeLessThan>9000</ObjectSizeLessThan></And>') + expiry,
+    date: '<Prefix>data/archive/</Prefix><Expiration><Date>2040-01-01T00:00:00Z</Date></Expiration>',
+    glacier: filter('') + moveTo('STANDARD_IA') + moveTo('GLACIER'),
+  };
+  const harmless = {
+    elsewhere: filter('<Prefix>database/</Prefix>') + expiry,
+    tagged: filter('<Tag><Key>a</Key><Value>b</Value></Tag>') + expiry,
+    readable: filter('') + moveTo('GLACIER_IR'),
+    markers: `${filter('')}<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>`,
+    disabled: filter('') + expiry,
+  };
+  const rules = Object.entries({ ...harmless, ...harmful }).map(
+    ([id, content]) =>
+      `<Rule><ID>${id}</ID><Status>${id === 'disabled' ? 'Disabled' : 'Enabled'}</Status>${content}</Rule>`,
+  );
+  const flags = await s3(t, (_, response) =>
+    response.end(`<LifecycleConfiguration>${rules.join('')}</LifecycleConfiguration>`),
+  );
+  const [warned, ending] = [[] as unknown[], new AbortController()];
+  t.teardown(() => ending.abort());
+  const settings = settingsOf({ ...flags, 'remote.url': 's3://bucket/data' });
+  await probeStore({ settings, logger: { warn: ({ rule }) => warned.push(rule) } }, 'lifecycle', ending.signal);
+  await until('the warnings', () => warned.length > 0);
+  t.deepEqual(warned, Object.keys(harmful));
 });
 
 test('S3: the region follows AWS_REGION unless it is set, and a port in the URL is refused', (t) => {
