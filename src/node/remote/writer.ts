@@ -67,10 +67,8 @@ export class RemoteWriter {
 
   /** Applies retention and uploads at most one data object. */
   async sync(call: SyncCall): Promise<RemoteHead> {
-    const prepared = await this.#prepare(call);
-    const draft = await this.#draft(prepared).catch(
-      (error) => nullIfLost(error) ?? this.#startOver(prepared, call, error),
-    );
+    const localBegin = call.head.kind === 'tier' ? Math.max(call.localBegin, call.head.resumeAt) : undefined;
+    const draft = await this.#draft(await this.#prepare(call), localBegin);
     const { head } = draft;
     await this.#expire(draft, call);
     const from = Math.max(head.end, head.kind === 'tier' ? call.localBegin : call.begin);
@@ -127,26 +125,19 @@ export class RemoteWriter {
     return before;
   }
 
-  async #draft(head: RemoteHead): Promise<Draft> {
-    const { pages, objects } = await this.#reader.index(head, head.root);
-    return { head, pages: [...pages], objects: [...objects], obsolete: [] };
-  }
-
   /**
-   * Empties a log whose root index is lost, once no record depends on that index: each has been deleted, or is still in
-   * the local log, from which it is uploaded again. The remaining objects become orphans.
+   * A log whose root index is lost starts over once no record depends on that index: each has been deleted, or can be
+   * uploaded again from the local log. The remaining objects become orphans.
    */
-  async #startOver(head: RemoteHead, { localBegin }: SyncCall, cause: StoreError): Promise<Draft> {
-    const isTier = head.kind === 'tier';
-    const lostTo = isTier ? Math.min(head.end, Math.max(localBegin, head.resumeAt)) : head.end;
-    if (head.begin < lostTo) {
-      const remedy = isTier ? `delete the partition's records before offset ${lostTo}` : 'delete the archive';
-      throw new StoreError(
-        cause.kind,
-        `the index is lost; to resume uploads, restore it or ${remedy} (${cause.message})`,
-      );
-    }
-    return this.#draft(await this.#commit({ ...head, root: null, end: head.begin, bytes: 0, maxTimestamp: -1 }));
+  async #draft(head: RemoteHead, localBegin = head.end): Promise<Draft> {
+    const index = await this.#reader.index(head, head.root).catch(nullIfLost);
+    if (index !== null) return { head, pages: [...index.pages], objects: [...index.objects], obsolete: [] };
+    const lostTo = Math.min(head.end, localBegin);
+    if (head.begin >= lostTo)
+      return this.#draft(await this.#commit({ ...head, root: null, end: head.begin, bytes: 0, maxTimestamp: -1 }));
+    const remedy = head.kind === 'tier' ? `delete the records before offset ${lostTo}` : 'delete the archive for good';
+    const key = `${head.folder}/${head.root}`;
+    throw new StoreError('missing', `the index is missing or damaged; restore it, or ${remedy} (${key})`);
   }
 
   async #expire({ head, pages, objects, obsolete }: Draft, spared: Kept): Promise<void> {

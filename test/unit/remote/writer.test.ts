@@ -147,6 +147,14 @@ test('after the loss of the root index, uploads resume once the records that are
   t.deepEqual(await world.offsets(), upTo(12).slice(6));
 });
 
+test('the deleted archive of a deleted topic ends although its index is lost', async (t) => {
+  const world = new World();
+  await world.sync(10);
+  world.objects.clear();
+  await t.throwsAsync(world.writer.expire(world.head), { message: /delete the archive/ });
+  t.like(await world.writer.expire(await world.writer.trim(world.head, 10)), { root: null, bytes: 0 });
+});
+
 test('a lost page of the index does not stop uploads, and goes with its records', async (t) => {
   const world = new World();
   for (const end of upTo(151)) await world.sync(end, { localBegin: end - 1 });
