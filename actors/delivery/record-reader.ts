@@ -23,9 +23,11 @@ import {
   type LogRead,
   spanOfEncoded,
 } from '../../src/core/delivery/record-decoding.ts';
+import { supports } from '../../src/model/features.ts';
 import { FIRST_USER_PARTITION, id, type Offset, type PartitionId } from '../../src/model/ids.ts';
 import { KIB } from '../../src/model/limits.ts';
 import { hasBatch, type RecordLocation, type StoredMessage, type TopicSequence } from '../../src/model/message.ts';
+import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { isOrdered } from '../../src/model/topics/ordered-topics.ts';
 import { copyOf } from '../../src/records/payload.ts';
 import { resume } from '../messaging/continuation.ts';
@@ -60,6 +62,10 @@ const NONE_ABORTED: LogRead['aborted'] = [];
 
 /** What is needed of a `records` reply after its arena reference is released. */
 type Reply = { readonly stable: number; readonly topicSequence?: TopicSequence | undefined };
+
+/** The first offset that an undo could give back to a queue. A coordinator of 0.6.0 would not know what to keep for that. */
+export const keptFromOf = ({ cluster }: ShardMetadata, start: { begin: number; keptFrom?: number }): number =>
+  supports(cluster, 'safeDefaults') ? (start.keptFrom ?? start.begin) : start.begin;
 
 export class RecordReader implements Participant {
   /** Returns false, and wakes the waiter later, while a log must not be read. */
@@ -440,7 +446,9 @@ export class RecordReader implements Participant {
     this.#client.partition<'described'>(log, { type: 'describe' }, (response) => {
       if (response.type === 'refused') return this.#retry(load);
       const damaged = response.damaged.find(([first, last]) => first <= offset && offset <= last);
-      if (offset < response.begin) return this.#gap(load, response.begin, true);
+      const keptFrom = keptFromOf(this.#client.metadata, response);
+      if (offset < keptFrom) return this.#gap(load, keptFrom, true);
+      if (offset < response.begin) return this.#gap(load, response.begin, true, true);
       if (damaged !== undefined) {
         this.#client.context.log.error({ partition: log, offsets: damaged }, 'queues skip damaged records');
         return this.#gap(load, damaged[1] + 1, true);
@@ -450,8 +458,8 @@ export class RecordReader implements Participant {
     });
   }
 
-  #gap(load: Load, next: number, lost: boolean): void {
-    this.#cache.add({ log: load.log, first: load.offset, next, lost, messages: [], memoryBytes: GAP_BYTES });
+  #gap(load: Load, next: number, lost: boolean, isKept = false): void {
+    this.#cache.add({ log: load.log, first: load.offset, next, lost, isKept, messages: [], memoryBytes: GAP_BYTES });
     this.#finish(load);
   }
 

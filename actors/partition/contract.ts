@@ -247,6 +247,8 @@ export type PartitionResponse =
       readonly type: 'described';
       readonly request: number;
       readonly begin: Offset;
+      /** The records from here up to `begin` are hidden for an undo. */
+      readonly keptFrom?: number;
       readonly end: Offset;
       readonly durable: Offset;
       readonly appended: Offset;

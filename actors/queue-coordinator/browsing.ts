@@ -222,7 +222,9 @@ export function removeMessages(
         const { log, position: next } = window.backlog.peek();
         const head = next < position ? reader.lookup(log, next, waiter) : 'end';
         if (head === 'loading') return false;
-        if (head !== 'end' && 'next' in head) window.skip(next, head.next - 1);
+        const gap = head !== 'end' && 'next' in head ? head : undefined;
+        if (gap?.isKept) engine.hidden.hide(queue, log, gap.next);
+        else if (gap) window.skip(next, gap.next - 1);
         queue.wake();
       }
       const isFar = queue.isFar(position, index);

@@ -127,8 +127,10 @@ export class QueueCalls {
     else if (name === REVIEW_COMMAND)
       commit({ call: 'queueCommand', result: reviewUsers(this.#engine, command as ReviewQuery) });
     else if (name === BACKLOGS_COMMAND)
-      queueBacklogs(this.#engine, this.#router, command as BacklogQuery, (result) =>
-        'code' in result ? respond(result) : commit({ call: 'queueCommand', result }),
+      this.#engine.hidden.whenFollowed((command as BacklogQuery).spans, () =>
+        queueBacklogs(this.#engine, this.#router, command as BacklogQuery, (result) =>
+          'code' in result ? respond(result) : commit({ call: 'queueCommand', result }),
+        ),
       );
     else if (name === KEPT_PART_COMMAND) commit({ call: 'queueCommand', result: this.#keptParts(command) });
     else if (name === RETURN_COMMAND) {
@@ -411,7 +413,11 @@ export class QueueCalls {
         );
         break;
       case 'purgeQueue':
-        this.#catchUp(queue, caller, (end) => this.#purge(queue, end, request, caller));
+        this.#findBounds(queue, caller, (end, begin) => {
+          // A purge takes only the messages that its user can see.
+          if (!request.validateOnly) this.#engine.hidden.spareBefore(queue, begin);
+          this.#purge(queue, end, request, caller);
+        });
         break;
       case 'deleteQueue':
         this.#catchUp(queue, caller, (end) => this.#delete(queue, end, request, caller));

@@ -105,6 +105,8 @@ export interface RetentionQuery {
   readonly log: PartitionId;
   readonly identity: PartitionIdentity | null;
   readonly begin: number;
+  /** The records from here up to `begin` are hidden for an undo. */
+  readonly keptFrom?: number;
   readonly end: number;
   /** Retention would delete the `expiredBytes` below this offset. */
   readonly before: number;

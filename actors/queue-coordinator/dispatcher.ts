@@ -73,6 +73,7 @@ export class Dispatcher {
   }
 
   #visit(queue: Queue): void {
+    this.#engine.hidden.tend(queue);
     if (queue.kept) return void this.#engine.state.recharge(queue);
     if (this.#engine.state.has(queue) && !queue.isDormant) this.#serve(queue);
     else {
@@ -112,6 +113,7 @@ export class Dispatcher {
       if (!state.has(queue)) return;
       if (dispatch.busy !== null) wakeAt = Math.min(wakeAt, this.#engine.now + PAUSE_MS);
       if (dispatch.wanted !== null) unshelve(queue, dispatch.wanted.shelf, dispatch.wanted.count, this.#engine);
+      if (dispatch.hidden !== null) this.#engine.hidden.hide(queue, dispatch.hidden.log, dispatch.hidden.before);
       passed = dispatch.passed;
     }
     const size = window.size;
@@ -190,6 +192,10 @@ export class Dispatcher {
       if (typeof message === 'string') break;
       const { error, history, report, deliveries: deliveryCount } = slot;
       const reason = slot.reason || 'rejected';
+      if ('next' in message && message.isKept && reason !== 'completed' && reason !== 'cancelled') {
+        this.#engine.hidden.hide(queue, slot.entry.log, message.next);
+        break;
+      }
       const outcome =
         'next' in message
           ? 'discarded'

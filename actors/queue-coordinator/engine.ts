@@ -44,6 +44,7 @@ import { Checkpoints } from './checkpoints.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import type { DeadLetterConditions, DeclareOptions, ExtensionInit, QueueExtension } from './extension.ts';
 import { Arrivals } from './hand-over/arrivals.ts';
+import { HiddenMessages } from './hidden-messages.ts';
 import { InterceptorGuard } from './interceptor-guard.ts';
 import { KeptTopics } from './kept-topics.ts';
 import { countAboveQos0 } from './qos.ts';
@@ -161,6 +162,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   readonly pages: PageLoader = new PageLoader(this);
   readonly kept: KeptTopics = new KeptTopics(this);
   readonly keeper: Keeper = new Keeper(this);
+  readonly hidden: HiddenMessages = new HiddenMessages(this);
   readonly guard: InterceptorGuard;
   readonly deadLetters: DeadLetterWriter;
   readonly arrivals: Arrivals;
@@ -508,6 +510,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (deleted) for (const queue of this.state.queues.values()) if (this.#isOrphaned(queue)) this.delete(queue);
     this.topicsVersion++;
     this.kept.topicsChanged(deleted);
+    this.hidden.topicsChanged();
     // The metadata may already have a topic back that the coordinator still takes for deleted, so this waits.
     if (deleted && this.mover.state.targets.size > 0) this.#targetsTimer.within(DELETED_TARGETS_MS);
   }

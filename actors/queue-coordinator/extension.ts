@@ -55,6 +55,8 @@ export interface QueueHandle {
   readonly ready: number;
   /** No message waits, and none is leased. */
   readonly isEmpty: boolean;
+  /** An undo could return messages to it, so it is not unused although it is empty. */
+  readonly awaitsUndo: boolean;
   readonly readyBytes: number;
   readonly leasedCount: number;
   readonly leasedBytes: number;

@@ -61,9 +61,10 @@ export function* heldRecords(
   function addQueue({ id: queue, window }: Queue): void {
     const { backlog } = window;
     for (const { entry } of window.slots) addEntry(entry);
-    for (const { pieces } of window.indexes) for (const piece of pieces) addPiece(queue, piece);
+    for (const { pieces } of window.storedIndexes) for (const piece of pieces) addPiece(queue, piece);
     if (backlog.indexed || backlog.log !== log) return;
-    for (const [first, last] of backlog.rangesUpTo(held.before)) hold(held, first, last + 1);
+    const hidden = backlog.hidden?.ranges ?? [];
+    for (const [first, last] of [...hidden, ...backlog.rangesUpTo(held.before)]) hold(held, first, last + 1);
   }
 
   function addEntry(entry: IndexEntry): void {

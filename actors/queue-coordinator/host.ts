@@ -57,8 +57,7 @@ export function extensionHost(name: string, engine: Engine, router: Router, publ
     declare: (ref, settings, options) => engine.declare(ref, settings, options),
     delete: (queue, deadLetters) => engine.delete(queue as Queue, deadLetters),
     keep(queue, undo, isDeletion) {
-      const { length, shelves } = (queue as Queue).window;
-      if (undo === undefined || (length === 0 && !(isDeletion && shelves?.kept.length))) return;
+      if (undo === undefined || ((queue as Queue).window.length === 0 && !(isDeletion && queue.awaitsUndo))) return;
       engine.keeper.keepAll(queue as Queue, { undo, ...(isDeletion && { isWhole: true }) });
       engine.keeper.report(undo);
     },

@@ -3,7 +3,7 @@
  * becomes dormant, which follows from the metadata and is not logged. An indexed queue shelves its entries.
  */
 
-import { dropKept, keepEntries, returnEntries } from '../../src/core/delivery/kept-entries.ts';
+import { dropKept, keepEntries, keptShelvesOf, returnEntries } from '../../src/core/delivery/kept-entries.ts';
 import type { Queue, QueueEnvironment } from '../../src/core/delivery/queue.ts';
 import { topicOfKept } from '../../src/core/delivery/shelves.ts';
 import type { Principal } from '../../src/model/access/access.ts';
@@ -105,7 +105,7 @@ export class KeptTopics {
   #tendShelves(queue: Queue): void {
     const { topics, metadata } = this.#engine.client;
     dropKept(queue, (topic) => metadata.storedTopic(topic) === undefined, this.#engine);
-    for (const shelf of queue.window.shelves?.kept.byName.keys() ?? []) {
+    for (const { shelf = '' } of keptShelvesOf(queue)) {
       if (topics.get(topicOfKept(shelf)) === undefined) continue;
       this.held.add(topicOfKept(shelf));
       this.#returning.add(queue);
@@ -130,9 +130,9 @@ export class KeptTopics {
   run(): boolean {
     if (this.held.size === 0) return false;
     const { state, client, jobs } = this.#engine;
-    const isBack = (topic: TopicId): boolean => client.topics.get(topic) !== undefined;
     for (const queue of this.#returning) {
-      if (state.has(queue) && returnEntries(queue, isBack, this.#engine)) continue;
+      const due = () => keptShelvesOf(queue).filter(({ shelf = '' }) => client.topics.get(topicOfKept(shelf)));
+      if (state.has(queue) && returnEntries(queue, due, this.#engine)) continue;
       this.#returning.delete(queue);
       if (queue.settings.jobs) jobs?.refilled(queue);
     }

@@ -351,6 +351,7 @@ class QueueCoordinator implements Actor, StateMachine<CoordinatorRecord> {
     engine.endReplay();
     for (const queue of engine.state.queues.values()) {
       queue.beginRecovery();
+      engine.hidden.adopt(queue);
       queue.wake();
     }
     engine.pages.refreshStale();

@@ -17,6 +17,7 @@ import { coordinatorOfPartition, RELOCATION_LOG } from '../../src/model/queues/q
 import { eraseWithinMsOf } from '../../src/model/topics/erasure.ts';
 import { HOLDERS_MAX, type Holder } from '../../src/model/topics/holders.ts';
 import { BatchBuilder, recordBytesMax } from '../../src/records/batch-builder.ts';
+import { keptFromOf } from '../delivery/record-reader.ts';
 import { gather } from '../messaging/gather.ts';
 import { runTask } from '../messaging/task.ts';
 import { RELOCATION_SETTINGS } from '../partition/contract.ts';
@@ -69,7 +70,8 @@ export class Retention {
       return;
     }
     const { state, mover, client, extensions, spiller, pages } = this.#engine;
-    const { log, begin, end, before, guestsDropBefore = 0 } = query;
+    const { log, end, before, guestsDropBefore = 0 } = query;
+    const keptFrom = keptFromOf(client.metadata, query);
     const expired: LogUsage = { lowest: before, bytes: 0 };
     let lowest = Math.min(end, Math.max(query.dropBefore, state.routed.get(log) ?? end), mover.state.lowestOffset(log));
     let counted = lowest;
@@ -86,8 +88,8 @@ export class Retention {
       if (query.isWorkOnly && (isLive || followsRetention(this.#engine, queue))) continue;
       const usage: LogUsage = { lowest: end, bytes: 0 };
       queue.window.measure({ log, before: end }, usage);
-      if (usage.lowest < begin && queue.window.backlog.indexed) {
-        this.#engine.propose({ type: 'trimmed', log, begin });
+      if (usage.lowest < keptFrom && queue.window.backlog.indexed) {
+        this.#engine.propose({ type: 'trimmed', log, begin: keptFrom });
         pages.refreshStale();
         queue.wake();
       }

@@ -20,8 +20,8 @@ export interface Queues
   readonly mover: Omit<Mover, 'move' | 'hurry' | 'flush' | 'forgetDeleted'>;
 }
 
-/** Reads records and spilled index pages, and knows which deleted topics still have their records. */
-export type Reads = Queues & Role<'reader' | 'pages' | 'filterOf' | 'kept'>;
+/** Reads records and spilled index pages, and knows which missing records an undo may bring back. */
+export type Reads = Queues & Role<'reader' | 'pages' | 'filterOf' | 'kept' | 'hidden'>;
 
 /** Waits for the end of the turn, for a commit, or for a quorum to confirm the leadership. */
 export type Commits = Queues &

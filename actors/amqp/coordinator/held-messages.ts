@@ -163,7 +163,7 @@ export class HeldMessages {
         isIdleCheckDue = true;
         host.after(IDLE_MS, () => {
           isIdleCheckDue = false;
-          if (this.#queues.get(key) === handle && isEmpty(handle)) this.#delete(key);
+          if (this.#queues.get(key) === handle && isEmpty(handle) && !handle.awaitsUndo) this.#delete(key);
         });
       },
       cancelled: () => {},

@@ -216,7 +216,8 @@ export class WithheldMessages {
     this.#isCheckDue = true;
     this.#role.environment.host.after(CHECK_MS, () => {
       this.#isCheckDue = false;
-      const isDone = (holding: Holding): boolean => holding.handle.isEmpty && this.#openBeside(holding).length === 0;
+      const isDone = (holding: Holding): boolean =>
+        holding.handle.isEmpty && !holding.handle.awaitsUndo && this.#openBeside(holding).length === 0;
       this.#delete([...this.#holdings].filter(([, holding]) => isDone(holding)));
       for (const holding of this.#holdings.values()) if (this.#deny(holding.route) === null) grant(holding, 2);
       this.#checkLater();

@@ -418,7 +418,8 @@ export class Lifecycle {
     if (expiry === 0) this.#end(session);
     else {
       this.#store.change(session, { type: 'session', expiry, offlineAt });
-      if (session.queue?.ready === 0 && session.inflight === null) this.#store.deleteQueue(session);
+      if (session.queue?.ready === 0 && !session.queue.awaitsUndo && session.inflight === null)
+        this.#store.deleteQueue(session);
       // The positions of its next queue start again.
       if (session.queue === null && Number.isFinite(this.#interrupted.get(session))) this.#interrupted.set(session, 0);
       this.#scheduleExpiry(session);

@@ -183,6 +183,7 @@ export class UnconsumedRetention {
       log: log.partition,
       identity,
       begin: log.firstOffset,
+      keptFrom: log.keptFrom,
       end: log.highWatermark,
       before,
       expiredBytes: (this.#bytesFrom(this.#lowest) - this.#bytesFrom(before)) / shares,

@@ -555,7 +555,7 @@ export class ReadHandler {
   ): void {
     const { request, settings } = asked;
     const holders = this.holders();
-    const { firstOffset: begin, durable, logEndOffset: appended, segments, hiddenTo } = this.#log;
+    const { firstOffset: begin, durable, logEndOffset: appended, segments, hiddenTo, keptFrom } = this.#log;
     const damaged = [...this.#log.damaged, ...this.#transactions.unresolved].sort((a, b) => a[0] - b[0]);
     const end = this.#stable;
     this.#reply(from, {
@@ -565,6 +565,7 @@ export class ReadHandler {
       end,
       durable,
       appended,
+      ...(keptFrom < begin && { keptFrom }),
       opened: this.#opened,
       sizeBytes: readableBytes(this.#log),
       segments: segments.filter((segment) => segment.end > hiddenTo || segment === segments.at(-1)).length,

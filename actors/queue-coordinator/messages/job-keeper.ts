@@ -188,9 +188,16 @@ function* dropOlder(engine: Reads, queue: Queue, end: number, ageMs: number): Ta
   const known = firstYoung.get(queue);
   const isTrimmed = known !== undefined && known.timestamp >= since && known.offset <= queue.report(end, []).start;
   const at = ageMs === 0 ? 'end' : since <= 0 || isTrimmed ? 'begin' : id<Timestamp>(since);
-  const found = yield* wait<PartitionReply<'found'>>((then) => reader.find(backlogOf(queue).log, at, then));
-  if (found.type === 'refused') throw new Refusal(found.fault);
-  checkExists(engine, queue);
+  const { log } = backlogOf(queue);
+  function* find(place: typeof at) {
+    const reply = yield* wait<PartitionReply<'found'>>((then) => reader.find(log, place, then));
+    if (reply.type === 'refused') throw new Refusal(reply.fault);
+    checkExists(engine, queue);
+    return reply;
+  }
+  const found = yield* find(at);
+  if (client.topics.ownerOf(log)?.topic.shortened)
+    engine.hidden.spareBefore(queue, (at === 'begin' ? found : yield* find('begin')).offset);
   if (typeof at === 'number') firstYoung.set(queue, { offset: found.offset, timestamp: found.timestamp });
   dropBefore(queue, Math.min(end, found.offset));
 }

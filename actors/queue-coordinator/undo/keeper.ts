@@ -27,6 +27,7 @@ import type { BacklogOwner } from '../backlog/owner.ts';
 
 interface Owner extends Pick<BacklogOwner, 'client' | 'state' | 'now'> {
   readonly log: number;
+  readonly hidden: { adopt(queue: Queue): void };
   readonly init: WithServices & { readonly queueBudget: HeapBudget };
   propose(record: QueueRecord, flushIntervalMs: number): void;
   delete(queue: Queue): void;
@@ -149,6 +150,7 @@ export class Keeper {
       : { end: Math.max(options.isWhole ? 0 : (options.end ?? 0), endOfProgress(backlog)) };
     const kept = this.#declare(queue, { ...options, ...end, origin: queue.id });
     this.apply(kept, keepAll(queue, kept.kept as Kept));
+    this.#owner.hidden.adopt(kept);
   }
 
   /** Call right before a single message is removed. */

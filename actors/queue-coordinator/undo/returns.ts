@@ -3,6 +3,8 @@
  * messages, so a repeated request returns nothing twice.
  */
 import type { PartitionBacklog } from '../../../src/core/delivery/backlog.ts';
+import { inheritHidden } from '../../../src/core/delivery/hidden-entries.ts';
+import { keptShelvesOf } from '../../../src/core/delivery/kept-entries.ts';
 import { returnEntries, returnOffsets } from '../../../src/core/delivery/kept-queue.ts';
 import type { Kept, Queue } from '../../../src/core/delivery/queue.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
@@ -45,12 +47,9 @@ export function returnKept(engine: Owner, router: Router, command: ReturnCommand
   return total;
 }
 
-function refusalOf(
-  engine: Owner,
-  { ref, settings, kept, extension, window }: Queue,
-  command: ReturnCommand,
-): Fault | null {
-  if (window.shelves?.kept.length)
+function refusalOf(engine: Owner, source: Queue, command: ReturnCommand): Fault | null {
+  const { ref, settings, kept, extension } = source;
+  if (keptShelvesOf(source).length > 0)
     return fault('UNAVAILABLE', `a topic of queue ${ref.name} is still being brought back`);
   const queue = engine.state.find(ref);
   const isDeclared = kept?.isWhole && (extension === undefined ? command.settings !== undefined : command.validateOnly);
@@ -140,6 +139,8 @@ function returnIndexed(engine: Owner, router: Router, kept: Queue, command: Retu
     queue.purge();
   }
   engine.keeper.apply(queue, returnEntries(kept, queue));
+  engine.keeper.apply(queue, inheritHidden(kept, queue));
+  engine.hidden.adopt(queue);
   for (const [topic, offsets] of starts) {
     const binding = bindings.get(topic);
     const exists = engine.client.topics.get(topic) !== undefined;

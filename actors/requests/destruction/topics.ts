@@ -6,10 +6,8 @@ import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { supports } from '../../../src/model/features.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import { droppedFor, handlesMessages, NO_ANSWER, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
-import { type Effect, type Impact, seenAt } from '../../../src/model/operations/impact.ts';
-import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
+import { type Impact, seenAt } from '../../../src/model/operations/impact.ts';
 import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/undo.ts';
-import { definitionOf } from '../../../src/model/queues/named-queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
@@ -83,12 +81,6 @@ function* trim(context: RequestContext, topic: Topic, offsets: readonly number[]
   return fault === undefined ? ok({ call: 'emptyTopic' }) : { ok: false, fault };
 }
 
-/** An undo can give records back only to a consumer that has offsets. */
-const hasNoOffsets = ({ metadata }: RequestContext, { kind, name }: Effect): boolean =>
-  kind === 'queue'
-    ? definitionOf(metadata.documents, name).kind !== 'partition'
-    : ['dead letters', 'amqp queue', 'mqtt session'].includes(kind);
-
 /** Finds the records that an emptying takes, which are those that its dry run has seen, or else all. */
 function* planEmptying(context: RequestContext, { name, seen }: Emptying) {
   const found = yield* topicNamed(context, name);
@@ -109,12 +101,6 @@ function* planEmptying(context: RequestContext, { name, seen }: Emptying) {
   if (!loss.ok) return loss;
   const { effects, notes, deleted } = loss.value.impact;
   if (notes.some((note) => note.includes(NO_ANSWER))) return failed('UNAVAILABLE', notes.join(' '));
-  const stranded = isKept && effects.find((effect) => effect.dropped > 0 && hasNoOffsets(context, effect));
-  if (stranded)
-    return failed(
-      'INVALID_REQUEST',
-      `an undo could not give ${messagesText(stranded.dropped)} back to ${consumerText(stranded)}; first purge, clean or discard those, or let them be consumed`,
-    );
   const impact = { deleted, effects, notes: [...notes, ...(isKept ? [] : [FINAL]), LATER_MESSAGES] };
   return ok({ topic, spans, isKept, reply: { call: 'emptyTopic', impact } as const });
 }

@@ -3,6 +3,7 @@
 import { shellWord } from '../../../src/base/printable.ts';
 import { CLUSTER } from '../../../src/model/access/access.ts';
 import { ok } from '../../../src/model/faults.ts';
+import { supports } from '../../../src/model/features.ts';
 import { type Dependent, droppedFor, type OffsetSpan } from '../../../src/model/operations/dependents.ts';
 import type { Effect } from '../../../src/model/operations/impact.ts';
 import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
@@ -16,9 +17,14 @@ import type { UndoKind } from './kind.ts';
 
 /** For more topics, the commands that rewind consumers are not listed. */
 const COMMAND_TOPICS_MAX = 20;
+const REFILLED = 'Queues and sessions get back the messages that they had not finished.';
 
 type Named = Pick<Dependent, 'kind' | 'name'>;
 const isSame = (one: Named, other: Named): boolean => one.kind === other.kind && one.name === other.name;
+
+/** Queue coordinators set the unfinished messages of hidden records aside, and return them by themselves. */
+const isRefilled = ({ metadata }: RequestContext, { kind }: Named): boolean =>
+  ['queue', 'dead letters', 'amqp queue', 'mqtt session'].includes(kind) && supports(metadata.cluster, 'safeDefaults');
 
 export const RETENTION_KIND: UndoKind<RetentionUndo> = {
   refusal({ security, principal, metadata }, { topic, subject, action }) {
@@ -63,14 +69,16 @@ function* skippedBy(
 ): Task<Effect[]> {
   const topics = all.filter(({ id }) => spans.some(({ topic }) => topic === id));
   if (topics.length === 0 || entry.dropped.length === 0) return [];
+  // The queue coordinators respond once they have begun to return the messages.
   const waiting = yield* survey.consumers(topics, spans, false);
+  if (entry.dropped.some((one) => isRefilled(context, one))) survey.note(REFILLED);
   const isNamed = (consumer: Dependent): boolean => entry.dropped.some((one) => isSame(one, consumer));
   const skipped = entry.dropped.flatMap(({ dropped, repeated: _, ...consumer }): Dependent[] => {
     const own = waiting.filter(
       (one) => one.kind === consumer.kind && (one.name === consumer.name || (consumer.name === '' && !isNamed(one))),
     );
     const unconsumed = own.reduce((left, one) => left - one.unconsumed, dropped);
-    return unconsumed > 0 ? [{ ...consumer, unconsumed }] : [];
+    return unconsumed > 0 && !isRefilled(context, consumer) ? [{ ...consumer, unconsumed }] : [];
   });
   const shown = survey.shown(skipped);
   for (const consumer of shown) survey.note(yield* adviceFor(context, survey, consumer, topics, spans));
@@ -95,6 +103,8 @@ function* noteLaterExpiry(
     for (const consumer of survey.shown((yield* survey.backlogs([topic], own, true)).dependents)) {
       if (consumer.unconsumed >= later || named.some((one) => isSame(one, consumer))) continue;
       const command = rewindCommand(context, consumer, topic);
+      // A queue with offsets knows what it has skipped. Another may have missed a record that expired before it was routed.
+      if (command !== null && isRefilled(context, consumer)) continue;
       const way = command === null ? 'They can be read from the topic.' : `To be sure, run ${command}.`;
       survey.note(`Of those, ${consumerText(consumer)} may have skipped some. ${way}`);
     }

@@ -32,6 +32,8 @@ export class PartitionBacklog {
   holes: Set<number> | null = null;
   /** The offsets below `next` that an undo has returned. The window reaches into each range by itself. */
   returned: RangeSet | null = null;
+  /** The unfinished offsets that were skipped because their records are hidden. See hidden-entries.ts. */
+  hidden: RangeSet | null = null;
 
   constructor(log: PartitionId, next: number) {
     this.log = log;
@@ -61,6 +63,7 @@ export class PartitionBacklog {
   /** Makes offsets unfinished again. The caller removes those that the window has. */
   reopen(first: number, last: number): void {
     this.#fillHoles(first, last + 1);
+    this.hidden?.remove(first, last);
     if (first >= this.next) return;
     this.returned ??= new RangeSet();
     this.returned.add(first, Math.min(last, this.next - 1));
@@ -75,6 +78,11 @@ export class PartitionBacklog {
       first = hole + 1;
     }
     return ranges;
+  }
+
+  hide(first: number, last: number): void {
+    this.hidden ??= new RangeSet();
+    this.hidden.add(first, last);
   }
 
   punch(offset: number): void {
@@ -104,6 +112,7 @@ export class PartitionBacklog {
   truncate(end: number): void {
     if (this.next < DEFERRED_START) this.next = Math.min(this.next, end);
     this.returned?.remove(end, DEFERRED_START);
+    this.hidden?.remove(end, DEFERRED_START);
     this.#fillHoles(end, Number.POSITIVE_INFINITY);
   }
 

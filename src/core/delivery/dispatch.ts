@@ -161,6 +161,8 @@ export class Dispatch {
   busy: Consumer | null = null;
   /** Set if the round has ended because the next messages must first return from this shelf. */
   wanted: { readonly shelf: QueueIndex; readonly count: number } | null = null;
+  /** Set if the round has ended because the messages before this offset must first be set aside. */
+  hidden: { readonly log: PartitionId; readonly before: number } | null = null;
   /** The consumer that is being served, and the first of the returning shelves that it may take from. */
   #served: Consumer | null = null;
   #shelf: QueueIndex | undefined;
@@ -317,6 +319,7 @@ export class Dispatch {
       const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer);
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
       if ('next' in message) {
+        if (message.isKept) return this.#endAtHidden(entry, message);
         this.#skip(entry, message);
         continue;
       }
@@ -350,6 +353,11 @@ export class Dispatch {
       }
     }
     return 'yield';
+  }
+
+  #endAtHidden({ log }: IndexEntry, { next }: Gap): DispatchEnd {
+    this.hidden = { log, before: next };
+    return 'loading';
   }
 
   #leaveToOthers(consumer: Consumer): DispatchEnd {

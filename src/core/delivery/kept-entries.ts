@@ -5,13 +5,13 @@
  */
 import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { RELOCATION_LOG } from '../../model/queues/queue.ts';
-import { laneOf } from './backlog.ts';
+import { LANE_POSITIONS, laneOf } from './backlog.ts';
 import { deferredKindOf } from './deferred.ts';
 import { Block, packEntries } from './index/block.ts';
 import { Page, type Piece } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import type { Queue, QueueEnvironment } from './queue.ts';
-import { firstOf, keptShelf, originOfKept, topicOfKept } from './shelves.ts';
+import { firstOf, isHiddenShelf, keptShelf, originOfKept, topicOfKept } from './shelves.ts';
 import { byPosition, type Slot } from './window.ts';
 
 /** The kept topic of each of its partitions. */
@@ -105,11 +105,13 @@ export function dropKept(queue: Queue, isReleased: (topic: TopicId) => boolean, 
       environment.change(queue, { type: 'spliced', ...shelf.spliceOf({ position: 0, last: shelf.end }, []) });
 }
 
-/** Returns some entries of the topics that are back. True if more are left, which may have to wait for a page. */
-export function returnEntries(queue: Queue, isBack: (topic: TopicId) => boolean, environment: Environment): boolean {
+/** The shelves of the deleted topics. */
+export const keptShelvesOf = ({ window }: Queue): QueueIndex[] =>
+  window.shelves?.kept.shelves.filter(({ shelf }) => !isHiddenShelf(shelf as string)) ?? [];
+
+/** Returns some entries of the shelves that are due. True if more are left, which may have to wait for a page. */
+export function returnEntries(queue: Queue, due: () => QueueIndex[], environment: Environment): boolean {
   const { window } = queue;
-  const due = (): QueueIndex[] =>
-    window.shelves?.kept.shelves.filter(({ shelf }) => isBack(topicOfKept(shelf as string))) ?? [];
   const shelves = due();
   if (shelves.length === 0) return false;
   const { length } = window;
@@ -122,7 +124,8 @@ export function returnEntries(queue: Queue, isBack: (topic: TopicId) => boolean,
     if (fitsInPlace(queue, index)) environment.change(queue, { type: 'unshelved', shelf, count: 0, isInPlace: true });
     else if (head instanceof Page) environment.loadHead(queue, head);
     else {
-      const end = window.backlog.lanes.find((lane) => laneOf(lane.end) === laneOf(firstOf(index)))?.end ?? 0;
+      const number = laneOf(firstOf(index));
+      const end = window.backlog.lanes.find((lane) => laneOf(lane.end) === number)?.end ?? number * LANE_POSITIONS;
       environment.change(queue, { type: 'unshelved', shelf, count: RETURNED_PER_TURN, end });
     }
     if (!index.isEmpty) break;
@@ -141,7 +144,7 @@ export function returnEntries(queue: Queue, isBack: (topic: TopicId) => boolean,
  */
 function fitsInPlace({ window }: Queue, kept: QueueIndex): boolean {
   const origin = originOfKept(kept.shelf as string);
-  if ('state' in origin) return false;
+  if ('state' in origin || origin.hidden === 'numbered') return false;
   const [first, last] = [firstOf(kept), (kept.pieces.at(-1) as Piece).last];
   const home = window.indexAt(origin);
   if ((home?.pieces[home.placeOf(first)]?.position ?? Number.POSITIVE_INFINITY) <= last) return false;

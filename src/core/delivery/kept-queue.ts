@@ -66,7 +66,7 @@ export function* keepAll(queue: Queue, { isWhole, end = 0 }: Kept): Generator<Co
   for (const index of isWhole ? window.storedIndexes : window.indexes)
     if (isDropped(index.shelf)) yield* splices(index, 0);
   if (backlog.indexed) yield { ends: backlog.lanes.map((lane) => lane.end) };
-  else yield* rangeChanges(0, backlog.rangesUpTo(end));
+  else yield* rangeChanges(0, [...((isWhole && backlog.hidden?.ranges) || []), ...backlog.rangesUpTo(end)]);
 }
 
 /** The changes that add one message of the queue to a kept queue. */

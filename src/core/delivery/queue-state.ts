@@ -404,8 +404,11 @@ export class QueueState {
         this.#relocate(record);
         break;
       case 'trimmed':
-        for (const queue of this.queues.values())
-          if (queue.window.backlog.indexed) this.#dropEntries(queue, record.log, 0, record.begin);
+        for (const queue of this.queues.values()) {
+          const { backlog } = queue.window;
+          if (backlog.indexed) this.#dropEntries(queue, record.log, 0, record.begin);
+          else if (backlog.log === record.log) backlog.hidden?.remove(0, record.begin - 1);
+        }
         break;
       case 'epoch':
         if (record.epoch < 0) this.epochs.delete(record.log);

@@ -272,6 +272,11 @@ export class Queue {
     return this.window.size === 0 && this.#waiting === 0;
   }
 
+  /** Whether an undo could return messages that count nowhere now. */
+  get awaitsUndo(): boolean {
+    return (this.window.shelves?.kept.length ?? 0) > 0;
+  }
+
   get #waiting(): number {
     const { backlog, counts, shelves } = this.window;
     return backlog.length + counts.ready + counts.blocked + (shelves?.sum('length', shelves.waiting) ?? 0);

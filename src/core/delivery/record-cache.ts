@@ -30,6 +30,8 @@ export interface Gap {
   readonly next: number;
   /** The records were deleted or are unreadable, as opposed to markers and aborted or compacted records. */
   readonly lost: boolean;
+  /** The records are only hidden, so an undo may bring them back. */
+  readonly isKept?: boolean | undefined;
 }
 
 /** `loading` and `end` (of the log) mean that the caller is woken when it should look again. */
@@ -190,7 +192,8 @@ export class RecordCache {
     const index = indexIn(span, offset);
     const message = span.messages[index];
     if (index >= span.messages.length - 1) span.isPassed = true;
-    return message?.logOffset === offset ? message : { next: message?.logOffset ?? span.next, lost: span.lost };
+    if (message?.logOffset === offset) return message;
+    return { next: message?.logOffset ?? span.next, lost: span.lost, ...(span.isKept && { isKept: true }) };
   }
 
   spanAt(log: PartitionId, offset: number): Span | undefined {
@@ -210,7 +213,7 @@ export class RecordCache {
    * @param isTail it was read at the end of its log.
    */
   add(decoded: Decoded, isTail = false, topicSequence: TopicSequence | null = null, key = decoded.log): void {
-    const { log, first, next, lost, messages, memoryBytes, excerptCount } = decoded;
+    const { log, first, next, lost, isKept, messages, memoryBytes, excerptCount } = decoded;
     if (this.spanAt(key, first) !== undefined) return;
     this.shrink(memoryBytes);
     const spans = this.#byLog.get(key) ?? [];
@@ -226,6 +229,7 @@ export class RecordCache {
       first,
       next: end,
       lost,
+      isKept,
       messages,
       memoryBytes,
       excerptCount,

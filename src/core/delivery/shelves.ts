@@ -15,16 +15,18 @@ export const isDeadShelf = (name: string): boolean => name.startsWith('d');
 /** The key or the reason. */
 export const subjectOf = (name: string): string => name.slice(name.indexOf('/') + 1);
 
-/** Where the entries of a kept topic were. See kept-entries.ts. */
-export type KeptOrigin =
+/** Where the entries of a kept topic were. See kept-entries.ts, and hidden-entries.ts for those that are `hidden`. */
+export type KeptOrigin = (
   | { readonly lane: number }
   | { readonly shelf: string }
-  | { readonly state: 'ready' | 'delayed' | 'parked' | 'dead'; readonly reason: string };
+  | { readonly state: 'ready' | 'delayed' | 'parked' | 'dead'; readonly reason: string }
+) & { readonly hidden?: 'placed' | 'numbered' };
 
 export const keptShelf = (topic: TopicId, origin: KeptOrigin): string => `t${topic}/${JSON.stringify(origin)}`;
 export const isKeptShelf = (name: string | undefined): boolean => name?.startsWith('t') === true;
 export const topicOfKept = (name: string): TopicId => Number.parseInt(name.slice(1), 10) as TopicId;
 export const originOfKept = (name: string): KeptOrigin => JSON.parse(subjectOf(name));
+export const isHiddenShelf = (name: string): boolean => originOfKept(name).hidden !== undefined;
 
 export const firstOf = (shelf: QueueIndex | undefined): number => shelf?.peek()?.position ?? Number.POSITIVE_INFINITY;
 
@@ -55,7 +57,7 @@ export class Shelves {
   readonly retrying = new ShelfSet();
   readonly following = new ShelfSet();
   readonly returning = new ShelfSet();
-  /** The entries of deleted topics that are kept for undo. They are in none of the sums and lists. */
+  /** The entries of deleted topics and hidden records that are kept for undo. They are in none of the sums and lists. */
   readonly kept = new ShelfSet();
   /** The shelves of keys whose turn may have come, or that have gone. */
   readonly due = new Set<string>();

@@ -1,6 +1,7 @@
 /** The delivery window of a queue, and the records that store it. */
 
 import { assert } from '../../base/assert.ts';
+import { chunks } from '../../base/collections.ts';
 import type { RecordOrigin } from '../../model/components/plugins.ts';
 import { type DeadLetterReason, type QueueSettings, RELOCATION_LOG } from '../../model/queues/queue.ts';
 import { type Backlog, type EntrySink, LANE_POSITIONS, laneOf, type PartitionBacklog } from './backlog.ts';
@@ -105,6 +106,8 @@ export interface WindowChange {
   readonly holes?: readonly number[];
   /** Offsets of a partition queue that are unfinished again, and the offset up to which its window had reached then. */
   readonly returned?: readonly [next: number, ranges: readonly Range[]];
+  /** Offsets of a partition queue that return if their hidden records do. */
+  readonly hidden?: readonly Range[];
   readonly finished?: readonly Range[];
   readonly states?: readonly [...Range, LoggedState][];
 }
@@ -252,7 +255,8 @@ export class DeliveryWindow implements EntrySink {
     const { backlog } = this;
     const holes = backlog.indexed
       ? 0
-      : HOLE_BYTES * (backlog.holes?.size ?? 0) + RANGE_BYTES * (backlog.returned?.ranges.length ?? 0);
+      : HOLE_BYTES * (backlog.holes?.size ?? 0) +
+        RANGE_BYTES * ((backlog.returned?.ranges.length ?? 0) + (backlog.hidden?.ranges.length ?? 0));
     const keys = this.#order === null ? 0 : ORDER_BYTES + this.size * KEY_BYTES;
     const loads = this.keyLimit === null ? 0 : KEY_LIMIT_BYTES + this.size * KEY_LOAD_BYTES;
     return slots + holes + keys + loads + (this.shelves === null ? 0 : SHELVES_BYTES) + furtherIndexes * INDEX_BYTES;
@@ -709,6 +713,7 @@ export class DeliveryWindow implements EntrySink {
   *snapshot(): Generator<WindowChange | IndexChange> {
     yield* slotChanges([...this.slots]);
     if (!this.backlog.indexed) yield* rangeChanges(0, this.backlog.rangesUpTo(0));
+    if (!this.backlog.indexed) yield* hiddenChanges(this.backlog.hidden?.ranges ?? []);
     const holes = this.backlog.indexed ? [] : [...(this.backlog.holes ?? [])];
     while (holes.length > 0) yield { holes: holes.splice(0, RANGES_PER_RECORD) };
     for (const index of this.storedIndexes)
@@ -845,7 +850,8 @@ export class DeliveryWindow implements EntrySink {
     }
   }
 
-  apply({ added, slots, aside = [], ends = [], holes = [], returned, finished = [], states = [] }: WindowChange): void {
+  apply(change: WindowChange): void {
+    const { added, slots, aside = [], ends = [], holes = [], returned, hidden, finished = [], states = [] } = change;
     const { deferredEnd } = this;
     for (const [shelf, packed] of aside)
       for (const entry of unpackEntries(packed))
@@ -855,6 +861,7 @@ export class DeliveryWindow implements EntrySink {
     if (this.backlog.indexed) for (const end of ends) this.backlog.lane(laneOf(end)).end = end;
     else for (const offset of holes) this.backlog.punch(offset);
     if (returned !== undefined && !this.backlog.indexed) this.#reopenOffsets(this.backlog, ...returned);
+    if (hidden !== undefined && !this.backlog.indexed) for (const range of hidden) this.backlog.hide(...range);
     for (const [first, last] of finished) {
       for (const slot of this.#between(first, last)) this.#close(slot);
       this.backlog.cut(first, last, this);
@@ -1006,6 +1013,9 @@ export function* slotChanges(slots: Slot[]): Generator<WindowChange> {
 export function* rangeChanges(next: number, ranges: Range[]): Generator<WindowChange> {
   while (ranges.length > 0) yield { returned: [next, ranges.splice(0, RANGES_PER_RECORD)] };
 }
+
+export const hiddenChanges = (ranges: readonly Range[]): WindowChange[] =>
+  chunks(ranges, RANGES_PER_RECORD).map((hidden) => ({ hidden }));
 
 function loggedState(slot: Slot): LoggedState {
   const { state, deliveries, leaseId, until, owner, reason, error, history, report, stalls } = slot;

@@ -114,17 +114,18 @@ test('a confirmation is refused for other messages than those of the dry run, al
   t.is((await admin.queues.describe('turning')).ready, 3);
 });
 
-test('a topic is not emptied of jobs or dead letters, which an undo could not give back', async (t) => {
+test('the undo of an emptying returns dead letters, also after later ones were discarded', async (t) => {
   await client.jobs('mails').add('x', 1);
   await send('mails.dlq', 2);
-  for (const dryRun of [true, false]) {
-    await t.throwsAsync(admin.emptyTopic('mails', { dryRun }), { message: /1 message back to queue mails/ });
-    await t.throwsAsync(admin.emptyTopic('mails.dlq', { dryRun }), {
-      message: /2 messages back to dead letters of mails/,
-    });
-  }
-  await admin.queues.purge('mails');
-  t.like(await admin.emptyTopic('mails'), { deleted: 1 });
+  await admin.deadLetters.list('mails');
+  const { undo } = await admin.emptyTopic('mails.dlq');
+  await send('mails.dlq', 1);
+  t.like(await (await post('/dead-letters/mails/discard', {})).json(), { count: 1 });
+  await admin.undo.apply(undo?.id ?? '');
+  t.deepEqual(
+    (await admin.deadLetters.list('mails')).map(({ id }) => id),
+    ['0:0', '0:1'],
+  );
 });
 
 test("a protected queue's topic refuses the settings that would delete its messages later", async (t) => {

@@ -4,12 +4,14 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import amqplib from 'amqplib';
 import anyTest from 'ava';
+import mqtt from 'mqtt';
 import { connect } from '../../../src/client/index.ts';
 import { id, type Offset, type PartitionIndex } from '../../../src/model/ids.ts';
 import type { TopicSettings } from '../../../src/model/topics/topic.ts';
 import { recordsIn, runCli, site } from '../../support/mirror/support.ts';
-import { TestNode } from '../../support/node.ts';
+import { freePort, TestNode } from '../../support/node.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
@@ -54,12 +56,10 @@ test('the records vanish at once, and the undo brings them and the inherited set
   await admin.resetGroup('billing', 'clicks', 'begin');
 
   const undone = await run(undoOf(mistake));
-  t.regex(undone.text, /queue count skipped 3 messages.*"callboard queue reset count --topic clicks --to beginning"/);
   t.regex(undone.text, /group billing skipped 2 messages.*"callboard group reset billing --topic clicks/);
-  t.notRegex(undone.text, /idle/);
+  t.notRegex(undone.text, /idle|queue reset/);
   t.deepEqual(await recordsIn(client, 'clicks'), ['0:a', '1:b', '2:c']);
   t.true(await hasKey('clicks', 'a'));
-  await run('queue reset count --topic clicks --to beginning');
   t.is((await admin.queues.describe('count')).ready, 3);
   await run('config set topics.retentionMs 30d');
   t.is((await admin.describeTopic('clicks')).topic.settings.retentionMs, 30 * 86_400_000);
@@ -176,6 +176,86 @@ test('what is forgotten stays deleted, and a topic with eraseWithinMs keeps noth
     /latest message of each key cannot be undone/,
   );
   t.deepEqual(await admin.undo.list(), []);
+});
+
+test('a deleted queue keeps its hidden messages for the undo of both, and forgotten ones do not return', async (t) => {
+  for (const [name, settings] of [
+    ['ranked', { priorityMax: 3 }],
+    ['plain', {}],
+  ] as const) {
+    await admin.queues.declare(name, { topics: name, settings });
+    const holds = (count: number) => until(async () => (await admin.queues.describe(name)).ready === count);
+    await node.send(name, 'a');
+    const forgotten = await admin.emptyTopic(name);
+    await node.send(name, 'b', 'c');
+    const emptied = await admin.emptyTopic(name);
+    await admin.queues.purge(name);
+    await admin.undo.forget(forgotten.undo?.id ?? '');
+    await node.send(name, 'd');
+    await run(undoOf(await run(`queue delete ${name} --yes`)));
+    await holds(1);
+    await admin.undo.apply(emptied.undo?.id ?? '');
+    await t.notThrowsAsync(holds(3));
+  }
+});
+
+test('job queues, priorities, AMQP queues and MQTT sessions get back what they had not finished, after a crash', async (t) => {
+  const [mqttPort, amqpPort] = [await freePort(), await freePort()];
+  const own = await TestNode.start({
+    flags: [`--mqtt-port=${mqttPort}`, `--amqp-port=${amqpPort}`, '--mqtt-enabled=true', '--amqp-enabled=true'],
+  });
+  t.teardown(() => own.dispose());
+  await using other = await connect({ server: own.server });
+  const { queues, undo } = other.admin();
+  const send = (value: string) => other.producer().send({ topic: 'events', key: 'k', value });
+  await other
+    .admin()
+    .createTopic('events', { partitions: 1, settings: { mqttPrefix: 'events', amqpExchange: 'events' } });
+  await queues.declare('ranked', { topics: 'events', settings: { priorityMax: 3 } });
+  const worker = other.queue({ queue: 'ranked', topics: 'events' });
+  const jobs = other.jobs('mails', { onError() {} });
+
+  /** Connects an MQTT session and an AMQP consumer, and finishes messages in all three queues up to this one. */
+  async function consumeUpTo(last: string): Promise<string[]> {
+    const got = { mqtt: '', amqp: '', ranked: '' };
+    const session = mqtt.connect(`mqtt://127.0.0.1:${mqttPort}`, { clientId: 'meter', clean: false });
+    session.on('message', (_, value) => Object.assign(got, { mqtt: got.mqtt + value }));
+    await session.subscribeAsync('events/#', { qos: 1 });
+    const connection = await amqplib.connect(`amqp://127.0.0.1:${amqpPort}`);
+    const channel = await connection.createChannel();
+    await channel.assertExchange('events', 'topic');
+    await channel.assertQueue('audit');
+    await channel.bindQueue('audit', 'events', '#');
+    await channel.consume('audit', (message) => Object.assign(got, { amqp: got.amqp + message?.content }), {
+      noAck: true,
+    });
+    await send(last);
+    while (!got.ranked.endsWith(last))
+      for (const message of await worker.receive()) got.ranked += await message.ack().then(() => message.text());
+    await until(() => got.mqtt.endsWith(last) && got.amqp.endsWith(last));
+    await session.subscribeAsync('events/#', { qos: 1 });
+    await Promise.all([session.endAsync(), connection.close()]);
+    return Object.values(got);
+  }
+
+  await consumeUpTo('0');
+  for (const value of 'ab') await send(value);
+  await jobs.add('mail', 1, { id: 'waiting' });
+  await jobs.add('mail', 2, { id: 'delayed', delayMs: '1h' });
+  await sleep(50);
+  await other.admin().alterTopic('events', { settings: { retentionMs: 7, keepUnconsumed: false } });
+  await other.admin().alterTopic('events', { settings: { retentionMs: -1 } });
+  await other.admin().emptyTopic('mails');
+  t.deepEqual(await consumeUpTo('c'), ['c', 'c', 'c']);
+  await until(async () => (await jobs.counts()).waiting === 0);
+  await own.kill();
+  await own.startAgain();
+
+  for (const { id } of await undo.list()) await undo.apply(id);
+  t.deepEqual(await consumeUpTo('d'), ['abd', 'abd', 'abd']);
+  await jobs.add('mail', 3, { id: 'waiting' });
+  t.like(await jobs.counts(), { waiting: 1, delayed: 1 });
+  await Promise.all([worker.close(), jobs.close()]);
 });
 
 test('hidden records stay hidden after a restart, and a log that has lost its files continues after them', async (t) => {

@@ -11,6 +11,7 @@ import type { Run } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { FROM, mirrorCommand, startSource } from '../mirror/source.ts';
 import { Broker } from '../queues/broker.ts';
+import { hideQueued, QUEUED_PREFIX } from './hidden-messages.ts';
 
 const LONG_MS = TOPIC_DEFAULTS.retentionMs;
 const SHORT_MS = 7;
@@ -23,11 +24,11 @@ class Operator {
   readonly #isSource: boolean;
   #mistakes = 0;
 
-  constructor(run: Run, node?: SimulatedNode) {
+  constructor(run: Run, node?: SimulatedNode, name = node ? 'source-operator' : 'operator') {
     this.run = run;
     this.#isSource = node !== undefined;
     this.broker = new Broker(run, node);
-    this.#client = run.cluster.client(node ? 'source-operator' : 'operator', node);
+    this.#client = run.cluster.client(name, node);
   }
 
   #nextId(): string {
@@ -46,11 +47,13 @@ class Operator {
   }
 
   /** Also undoes a mistake that a delayed attempt has made again. */
-  *undoAll(): Task {
+  *undoAll(isQueued = false): Task {
     const { cluster } = this.run;
     for (;;) {
       const [listed] = yield* cluster.pipeline(this.#client, [{ call: 'undo', action: 'list' }]);
-      const own = listed?.entries.find(({ subject }) => subject !== 'mirrored' || this.#isSource);
+      const own = listed?.entries.find(
+        ({ subject }) => subject.startsWith(QUEUED_PREFIX) === isQueued && (subject !== 'mirrored' || this.#isSource),
+      );
       if (listed && own === undefined) return;
       const [undone] = own
         ? yield* cluster.pipeline(this.#client, [{ call: 'undo', action: 'apply', id: own.id }])
@@ -161,11 +164,29 @@ function* followMistakes(source: Operator, own: Operator, topic: Topic, values: 
   run.mark('retention: undone on the standby');
 }
 
+function* makeMistakesWithQueues(run: Run): Task {
+  const operator = new Operator(run, undefined, 'queue-operator');
+  const [names, final] = [[] as string[], new Set<string>()];
+  run.cluster.spawn(
+    watchForGivenUp(
+      run,
+      () => names,
+      (name) => final.add(name),
+    ),
+  );
+  yield* hideQueued(
+    run,
+    names,
+    () => operator.undoAll(true),
+    (name) => final.has(name),
+  );
+}
+
 export const retention: ClusterWorkload = {
   name: 'retention',
-  actors: /^(catalog|metadata-cache|mirrors|partition\/\d{3,}|partition\/[6-9]\d)\b/,
-  crashPoints: {},
-  marks: ['retention: hidden', 'retention: undone', 'retention: undone on the standby'],
+  actors: /^(catalog|metadata-cache|mirrors|queue-coordinator|partition\/\d{3,}|partition\/[6-9]\d)\b/,
+  crashPoints: { unshelved: 0.03, 'spliced spliced': 0.005 },
+  marks: ['retention: hidden', 'retention: undone', 'retention: undone on the standby', 'retention: queues refilled'],
   *start(run) {
     const [source, own] = [new Operator(run, startSource(run)), new Operator(run)];
     const topic = yield* source.broker.ensureTopic('mirrored');
@@ -174,6 +195,10 @@ export const retention: ClusterWorkload = {
     yield* run.retry(function* () {
       return (yield* mirrorCommand(run, 'status', {})).lagRecords === 0 || null;
     });
-    return { operator: makeMistakes(own), 'operator of the source': followMistakes(source, own, topic, values) };
+    return {
+      operator: makeMistakes(own),
+      'operator of queues': makeMistakesWithQueues(run),
+      'operator of the source': followMistakes(source, own, topic, values),
+    };
   },
 };

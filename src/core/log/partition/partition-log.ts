@@ -159,6 +159,11 @@ export class PartitionLog {
     return this.#unlessHidden(this.remote?.begin ?? this.logStartOffset);
   }
 
+  /** The first offset that an undo can make readable again. */
+  get keptFrom(): number {
+    return Math.min(this.firstOffset, Math.max(this.remote?.begin ?? this.logStartOffset, this.releasedTo));
+  }
+
   /** The first offset that clients can read from the local log. */
   get readableFrom(): Offset {
     return this.#unlessHidden(this.logStartOffset);
