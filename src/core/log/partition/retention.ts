@@ -46,7 +46,7 @@ export function expiredBefore(log: PartitionLog, clock: AgeClock): Offset {
 export function awaitsSeal(log: PartitionLog, now: number): boolean {
   const [first] = log.segments;
   if (first === undefined || !first.rolled || isSealed(first)) return false;
-  return expiryWith(log, log.retention, () => now).segmentEnds.length > 0;
+  return first.end <= log.logStartOffset || expiryWith(log, log.retention, () => now).segmentEnds.length > 0;
 }
 
 /** What retention would delete now, if a log had other settings. */
@@ -74,7 +74,9 @@ export function expiryWith(log: PartitionLog, settings: TopicSettings, clock: Ag
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes && segment !== log.active;
     if (!tooOld && !tooMuch && segment.end > log.logStartOffset) break;
     bytes -= segment.bytes;
-    segmentEnds.push(segment.end);
+    // A segment that is empty, or is only leaving the disk, says nothing about the tiered records before it.
+    const hasExpired = segment.base < segment.end && (tooOld || tooMuch);
+    if (hasExpired || segment.end <= log.firstOffset) segmentEnds.push(segment.end);
     if (tooMuch) excessBefore = segment.end;
   }
   const { keepUnconsumed, unconsumedOverflow, unconsumedBytesMax = -1 } = settings;
