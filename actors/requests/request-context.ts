@@ -14,6 +14,7 @@ import { type Fault, fault, ok, type Result } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/metadata/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
+import type { RemotePort } from '../../src/model/topics/remote.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import { FEW_PARTITIONS } from '../../src/requests/call.ts';
 import type { AccessRequest } from '../../src/requests/calls/access.ts';
@@ -58,6 +59,7 @@ export interface RequestServices {
   readonly plugins?: ShardPlugins;
   readonly settings?: NodeSettings;
   readonly amqp?: AmqpOptions;
+  readonly remote?: RemotePort | undefined;
   readonly facts: NodeFacts;
   readonly heapBudget: HeapBudget;
   /** For the watches and key indexes that are kept between requests. */

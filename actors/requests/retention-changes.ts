@@ -8,12 +8,15 @@ import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { topicProtection } from '../../src/model/operations/protection.ts';
 import { RETENTION_SETTINGS, shortens } from '../../src/model/operations/shortened-retention.ts';
 import { newUndoId, type RetentionUndo } from '../../src/model/operations/undo.ts';
+import { archiveRetentionOf } from '../../src/model/topics/archive.ts';
+import type { RemoteKind, Retention } from '../../src/model/topics/remote.ts';
 import { isCompacted, isTiered, mayExpire, type Topic, type TopicSettings } from '../../src/model/topics/topic.ts';
 import { applyDefaults, picked } from '../../src/model/topics/topic-defaults.ts';
-import { topicLosses } from '../../src/model/topics/topic-losses.ts';
+import { archiveLosses, topicLosses } from '../../src/model/topics/topic-losses.ts';
 import { waitsNowFor } from '../delivery/work.ts';
 import type { CatalogCall, CatalogReply } from '../messaging/ask-catalog.ts';
 import type { Task } from '../messaging/task.ts';
+import { remoteExpiry } from './dependents/remote-expiry.ts';
 import { ofRetention, type TopicChange } from './dependents/retention-impact.ts';
 import { lengthOf, Survey } from './dependents/survey.ts';
 import { checkKeyPlacement, type MeasuredLog, measureLogs } from './key-placement.ts';
@@ -83,7 +86,7 @@ function* retentionFacts(
   const stored = partitions.filter(({ topic }) => kept.has(topics.get(topic) as Topic));
   if (kept.size === 0) return { starts };
 
-  const { deleted, effects } = yield* ofRetention(new Survey(context), [...kept]);
+  const { deleted, effects } = yield* ofRetention(context, new Survey(context), [...kept]);
   const user = context.principal?.()?.user;
   const defaults = call.type === 'alter' ? [] : RETENTION_SETTINGS.filter((name) => name in call.change.settings);
   const entry: RetentionUndo = {
@@ -103,7 +106,7 @@ function* retentionFacts(
 /** Where a shortened retention can be taken back, says which losses cannot. */
 export function finalityNotes(context: RequestContext, changes: readonly TopicChange[]): string[] {
   const losses = changes.flatMap(([topic, after]) => {
-    if (isReadOnly(topic.mirror)) return [];
+    if (isReadOnly(topic.mirror)) return archiveLosses(topic.settings, after);
     const retention = picked(
       after,
       RETENTION_SETTINGS.filter((name) => name !== 'cleanup' || !isCompacted(after)),
@@ -128,16 +131,30 @@ function* changesOf(context: RequestContext, call: SettingsCall): Task<Result<To
 
 /** Also true if that cannot be determined. */
 function* deletesRecords(context: RequestContext, [topic, after]: TopicChange): Task<boolean> {
+  const shortensArchive = archiveLosses(topic.settings, after).length > 0;
   // A mirrored log starts where its source does.
-  if (isReadOnly(topic.mirror)) return false;
+  if (isReadOnly(topic.mirror) && !shortensArchive) return false;
   const partitions = yield* measureLogs(context, topic.partitions);
   if (!partitions.ok) return true;
+  const filled = partitions.value.filter(({ begin, end, sizeBytes }) => begin < end || sizeBytes > 0);
+  const localBytes = filled.reduce((most, { sizeBytes }) => Math.max(most, sizeBytes), 0);
+  /** The local records may all be uploaded within that time. */
+  function* exceedsInStore(kind: RemoteKind, { retentionMs: ms, retentionBytes: bytes }: Retention): Task<boolean> {
+    if (filled.length > 0 && ((ms >= 0 && ms <= SOON_MS) || (bytes >= 0 && bytes <= localBytes))) return true;
+    const soon = (limit: number, margin: number): number => (limit < 0 ? limit : Math.max(0, limit - margin));
+    const limits = { retentionMs: soon(ms, SOON_MS), retentionBytes: soon(bytes, localBytes) };
+    const expired = yield* remoteExpiry(context, topic.partitions, kind, limits);
+    return !expired.ok || expired.value > 0;
+  }
+  if (shortensArchive && (yield* exceedsInStore('archive', archiveRetentionOf(after)))) return true;
+
+  const before = { ...topic.settings, ...picked(after, ['archiveRetentionMs', 'archiveRetentionBytes']) };
+  if (isReadOnly(topic.mirror) || filled.length === 0 || topicLosses(before, after).length === 0) return false;
   const { retentionMs, retentionBytes } = after;
-  const otherLosses = topicLosses({ ...topic.settings, retentionMs, retentionBytes }, after);
-  const isCountable = otherLosses.length === 0 && mayExpire(after) && !isTiered(after);
+  if (topicLosses({ ...before, retentionMs, retentionBytes }, after).length > 0 || !mayExpire(after)) return true;
   const exceedsLimit = ({ timestamp, sizeBytes }: MeasuredLog): boolean =>
     (retentionMs >= 0 && (timestamp < 0 || context.now() + SOON_MS - timestamp >= retentionMs)) ||
     (retentionBytes >= 0 && sizeBytes >= retentionBytes);
-  const isEmpty = ({ begin, end, sizeBytes }: MeasuredLog): boolean => begin >= end && sizeBytes === 0;
-  return partitions.value.some((one) => !isEmpty(one) && (!isCountable || exceedsLimit(one)));
+  if (!isTiered(after)) return filled.some(exceedsLimit);
+  return filled.some((one) => one.sizeBytes > 0 && exceedsLimit(one)) || (yield* exceedsInStore('tier', after));
 }

@@ -142,7 +142,8 @@ class Creation {
     );
     for (const { id, name, settings } of topics.values())
       if (this.#deleted.has(id)) this.#notes.push(`topic ${name}: left out, because it was deleted during the backup`);
-      else if (settings.archive) this.#notes.push(`topic ${name}: its archive is not part of the backup`);
+      else if (settings.archive)
+        this.#notes.push(`topic ${name}: its archive is not copied, so a restore needs the same remote.url to read it`);
     const metadata = (cut.metadata as PortableRecord[]).filter(
       (record) => record.type !== 'topic' || (topics.has(record.topic.id) && !this.#deleted.has(record.topic.id)),
     );

@@ -170,6 +170,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     return user === undefined ? undefined : security.allowance(accountOf(user));
   };
   const storeFailures = new StoreFailures();
+  const remote = plan.remoteChannel ? remotePort(plan.remoteChannel, shard, settings, storeFailures) : undefined;
   const nodeInit: ShardInit = {
     metadata,
     codec: { encode: encodeValue, decode: decodeValue, crc32c },
@@ -190,7 +191,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     compileCron,
     crc32c,
     ...journal,
-    remote: plan.remoteChannel ? remotePort(plan.remoteChannel, shard, settings, storeFailures) : undefined,
+    remote,
     storeProblem: () => storeFailures.problem,
     packs: new ShardPacks({ ...PACK_LIMITS, partitionsMin: settings['disk.packPartitionsMin'] }),
     heap,
@@ -221,6 +222,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     traffic: new ShardTraffic(),
     requests: {
       amqp: protocols.options.amqp,
+      remote,
       settings: live,
       crc32c,
       plugins,

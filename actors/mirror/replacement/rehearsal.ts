@@ -23,10 +23,14 @@ import type { MirrorPromotion } from '../../../src/model/mirror/reports.ts';
 import { matchesGlob, selectsTopic } from '../../../src/model/mirror/spec.ts';
 import { adoptionOf, DEFINITIONS, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
+import { ARCHIVE_EDITS, editOf } from '../../../src/model/topics/archive.ts';
+import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from '../../../src/model/topics/remote.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import { namesOf } from '../../../src/model/topics/topic-defaults.ts';
 import type { Task } from '../../messaging/task.ts';
+import { freshUuid } from '../../uuid.ts';
 import { attempt, MirrorError, type MirrorHost, refusal } from '../host.ts';
+import { measure } from '../local-log.ts';
 import { storing } from '../manager/definitions.ts';
 import { rangesOf } from '../manager/impact.ts';
 import { previewPromotion, promote } from '../manager/promotion.ts';
@@ -229,6 +233,7 @@ function* undo(host: MirrorHost, sync: MirrorSync): Task {
   for (const { partitions, mirror: link } of replacements)
     for (const [index, old] of host.metadata.topic(link?.replaces?.topic ?? '')?.partitions.entries() ?? [])
       if (partitions[index] !== undefined) sync.lags.of(partitions[index]).currentAt = sync.lags.of(old).currentAt;
+  yield* cutArchives(host, mirror, replacements);
   yield* takeOver(host, mirror, replacements);
   yield* removeTopics(host, mirror, frozenOf(host, mirror));
   yield* restoreDocuments(host, mirror, kept);
@@ -238,6 +243,23 @@ function* undo(host: MirrorHost, sync: MirrorSync): Task {
     ...carried.map(({ key }) => ({ key, json: 'false' })),
     { key: mirrorKeys.promotion(mirror.id), json: null },
   ]);
+}
+
+/** Removes the rehearsal's records from the archives. The replacements still end where those records begin. */
+function* cutArchives(host: MirrorHost, mirror: Mirror, replacements: readonly Topic[]): Task {
+  const { metadata, context } = host;
+  const { lastTopic = Number.POSITIVE_INFINITY } = mirror.rehearsal ?? {};
+  const byReplaced = new Map(replacements.map((topic) => [topic.mirror?.replaces?.topic, topic]));
+  const frozen = new Set(frozenOf(host, mirror).map(({ id }) => id));
+  const isRehearsed = ({ topic, topicName }: RemoteHead): boolean =>
+    byReplaced.has(topic) ||
+    (topic > lastTopic && (metadata.topic(topic) ? frozen.has(topic) : selectsTopic(mirror, topicName)));
+  const heads = metadata.documents.list(REMOTE_NAMESPACES.archive).map(parseHead).filter(isRehearsed);
+  const offsets = yield* host.map(heads, function* ({ topic, index, partition }) {
+    const log = byReplaced.get(topic)?.partitions[index];
+    return [partition, log === undefined ? 0 : (yield* measure(host, log)).end] as const;
+  });
+  if (offsets.length > 0) yield* host.write([editOf(freshUuid(context.random), 'cutAt', offsets)], ARCHIVE_EDITS);
 }
 
 function* ownUnits(host: MirrorHost): Task<Unit[]> {

@@ -2,8 +2,17 @@
 import type { Context } from '../../../runtime/actor.ts';
 import type { Fault, Result } from '../../../src/model/faults.ts';
 import type { PartitionId } from '../../../src/model/ids.ts';
-import { ARCHIVE_EDITS, edited } from '../../../src/model/topics/archive.ts';
+import { RESTORED_FROM } from '../../../src/model/operations/restored-topics.ts';
 import {
+  ARCHIVE_EDITS,
+  edited,
+  endOf,
+  INHERITED_ARCHIVES,
+  isInherited,
+  storedArchive,
+} from '../../../src/model/topics/archive.ts';
+import {
+  headJson,
   type Loan,
   parseHead,
   REMOTE_NAMESPACES,
@@ -14,6 +23,7 @@ import {
   remoteFault,
 } from '../../../src/model/topics/remote.ts';
 import type { StorageInit } from '../../journal/contract.ts';
+import { askCatalog } from '../../messaging/ask-catalog.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
 
@@ -31,6 +41,9 @@ const EMPTY = {
   retentionBytes: -1,
 };
 
+const NOTE_MS_MAX = 5_000;
+const NOTE_RETRY_MS = 20;
+
 export class RemoteLog {
   busy = false;
   /** Why the last change failed, and when it ended on the monotonic clock. */
@@ -39,6 +52,7 @@ export class RemoteLog {
   readonly #context: Context<Continuation>;
   readonly #init: StorageInit;
   #head: RemoteHead;
+  #isNoting = false;
 
   constructor(
     context: Context<Continuation>,
@@ -58,18 +72,52 @@ export class RemoteLog {
     };
   }
 
-  /** Like {@link head}, but ready for the first commit. A restored or replacing topic has a hidden name until its archive begins. */
-  get namedHead(): RemoteHead {
-    const { head } = this;
-    const topic = head.version === 0 ? this.#init.metadata.storedTopic(head.topic) : undefined;
-    return topic ? { ...head, topicName: topic.name, ...(topic.createdBy && { owner: topic.createdBy }) } : head;
-  }
-
   get head(): RemoteHead {
     const { kind, partition, version } = this.#head;
     const document = this.#init.metadata.documents.get(REMOTE_NAMESPACES[kind], String(partition));
     if (document !== undefined && document.version > version) this.#head = parseHead(document);
     return this.#head;
+  }
+
+  /** Like {@link head}, but ready for the first commit. A restored or replacing topic has a hidden name until its archive begins. */
+  get namedHead(): RemoteHead {
+    const { head } = this;
+    const { metadata } = this.#init;
+    const topic = head.version === 0 && head.kind === 'archive' ? metadata.storedTopic(head.topic) : undefined;
+    if (topic === undefined) return head;
+    const isCopy = (topic.origin ?? topic.mirror ?? topic.configText?.[RESTORED_FROM]) !== undefined;
+    const earlier = storedArchive(metadata.documents, topic.name)
+      .filter((other) => other.index === head.index && (isCopy || isInherited(other)))
+      .map(({ partition }) => partition);
+    const { name: topicName, createdBy: owner } = topic;
+    return { ...head, topicName, ...(owner && { owner }), ...(earlier.length > 0 && { earlier }) };
+  }
+
+  /** The earlier logs that may reach beyond this one. Records whose deletion can be undone still count. */
+  overlapping({ earlier = [], end }: RemoteHead): RemoteHead[] {
+    const { documents } = this.#init.metadata;
+    return earlier
+      .flatMap((log) => documents.get(log < 0 ? INHERITED_ARCHIVES : REMOTE_NAMESPACES.archive, String(log)) ?? [])
+      .map(parseHead)
+      .map((head) => ({ ...edited(head, documents.list(ARCHIVE_EDITS)), begin: head.begin }))
+      .filter((head) => head.sequence === 0 || endOf(head) > end);
+  }
+
+  /** Tells the catalog from where an undo copies the partition. It does not wait for an upload, which may hang. */
+  noteFreeze(version: number, begin: number): void {
+    const { head } = this;
+    if (this.#isNoting || head.version === 0 || (head.frozen?.version === version && head.frozen.begin === begin))
+      return;
+    this.#isNoting = true;
+    const json = headJson({ ...head, frozen: { version, begin } });
+    const writes = [{ key: String(head.partition), json, ifVersion: head.version }];
+    const call = { type: 'writeDocuments', namespace: REMOTE_NAMESPACES.archive, writes } as const;
+    const next = resume(() => {
+      this.#isNoting = false;
+    });
+    askCatalog(this.#context, call, this.#context.monotonic() + NOTE_MS_MAX, () =>
+      this.#context.after(NOTE_RETRY_MS, next),
+    );
   }
 
   /** The records before this offset were deleted from the archive, although an undo may still bring them back. */

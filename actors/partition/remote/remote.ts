@@ -9,6 +9,7 @@ import { bytesFrom } from '../../../src/core/log/partition/reading.ts';
 import type { EmitMetric } from '../../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
 import { id, type Offset } from '../../../src/model/ids.ts';
+import { archiveRetentionOf } from '../../../src/model/topics/archive.ts';
 import { OBJECT_BYTES, REMOTE_NAMESPACES, type Retention, remoteFault } from '../../../src/model/topics/remote.ts';
 import { isTiered, mayExpire, type TopicSettings, usesRemoteStore } from '../../../src/model/topics/topic.ts';
 import { isTransactional } from '../../../src/records/control.ts';
@@ -135,6 +136,8 @@ export class PartitionRemote implements RemoteBounds {
     const { log, producers } = this.#parts;
     const { settings } = log;
     this.#alignLocalLog();
+    const { frozenVersion } = this.#parts.appends.mirror;
+    if (frozenVersion !== undefined) this.#archive.noteFreeze(frozenVersion, log.firstOffset);
     const stable = producers.transactions.stable(log.highWatermark);
     const uploadTo = settings.engine === 'remote' ? stable : Math.min(stable, log.durable);
     if (isTiered(settings)) {
@@ -142,10 +145,8 @@ export class PartitionRemote implements RemoteBounds {
       const retention = this.#parts.appends.mirror.isKept ? NO_RETENTION : retentionOf(log.retention);
       this.#sync(this.#tier, uploadTo, keepFrom, retention, log.keptSettings && retentionOf(settings));
     }
-    if (settings.archive || this.#archive.head.version > 0) {
-      const { archiveRetentionMs: retentionMs = -1, archiveRetentionBytes: retentionBytes = -1 } = settings;
-      this.#sync(this.#archive, settings.archive ? uploadTo : 0, UNLIMITED, { retentionMs, retentionBytes });
-    }
+    if (settings.archive || this.#archive.head.version > 0)
+      this.#sync(this.#archive, settings.archive ? uploadTo : 0, UNLIMITED, archiveRetentionOf(settings));
   }
 
   metrics(emit: EmitMetric): void {
@@ -189,6 +190,7 @@ export class PartitionRemote implements RemoteBounds {
         ...(target === this.#tier && { neededFrom: maintenance.neededFrom }),
         backlogBytes,
         appended,
+        earlier: target.overlapping(head),
         ...(hides && { hides }),
       },
       (failure) => {

@@ -15,6 +15,7 @@ import { changeTopic } from '../catalog.ts';
 import { allTopics, catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
 import { finalityNotes, submitSettings } from '../retention-changes.ts';
 import { isUnused } from '../undo/topics.ts';
+import { ofArchiveRetention } from './remote-expiry.ts';
 import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
 import { Survey } from './survey.ts';
 
@@ -71,10 +72,11 @@ export function* ofAlteration(context: RequestContext, request: RequestOf<'alter
   const survey = new Survey(context);
   const { topic: after } = validated.value;
   const changes = [[before.value, after.settings]] as const;
-  const ofLimits = yield* ofRetention(survey, changes);
+  const ofLimits = yield* ofRetention(context, survey, changes);
   if (!survey.mayDescribe('topic', request.name))
     return survey.unlessProtected(noting(`Counting messages needs the describe right on topic ${request.name}.`));
-  const impact = sumOfImpacts([ofLimits, yield* ofUnmapping(new Survey(context), before.value, after, ofLimits)]);
+  const ofMapping = yield* ofUnmapping(new Survey(context), before.value, after, ofLimits);
+  const impact = sumOfImpacts([ofLimits, yield* ofArchiveRetention(context, ...changes[0]), ofMapping]);
   return survey.unlessProtected({
     ...impact,
     notes: [...impact.notes, ...finalityNotes(context, changes), ...storeNotes(before.value, after)],
@@ -127,6 +129,6 @@ export function* ofDefaults(
   const changed = { ...validated.value.changed, ...overrides };
   const altered = topics.value.map((topic): TopicChange => [topic, applyDefaults(topic, changed).settings]);
   const survey = new Survey(context);
-  const impact = yield* ofRetention(survey, altered);
+  const impact = yield* ofRetention(context, survey, altered);
   return survey.unlessProtected({ ...impact, notes: [...impact.notes, ...finalityNotes(context, altered), ...notes] });
 }

@@ -18,6 +18,8 @@ import { isCompacted, type Topic, type TopicSettings, waitsFor } from '../../../
 import { picked } from '../../../src/model/topics/topic-defaults.ts';
 import { topicLosses } from '../../../src/model/topics/topic-losses.ts';
 import type { Task } from '../../messaging/task.ts';
+import { type RequestContext, together } from '../request-context.ts';
+import { withTierExpiry } from './remote-expiry.ts';
 import { lengthOf, type Measured, type Survey } from './survey.ts';
 
 /** A topic as it is, and the settings that it would have. */
@@ -32,7 +34,7 @@ export function impactOf(survey: Survey, deleted: number): Impact {
 }
 
 /** Counts the records that would go at once. The notes say what would go later, or cannot be counted. */
-export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): Task<Impact> {
+export function* ofRetention(context: RequestContext, survey: Survey, changes: readonly TopicChange[]): Task<Impact> {
   // A mirrored log starts where its source does.
   const lowered = new Map(
     changes.filter(([topic, after]) => !isReadOnly(topic.mirror) && topicLosses(topic.settings, after).length > 0),
@@ -41,7 +43,11 @@ export function* ofRetention(survey: Survey, changes: readonly TopicChange[]): T
   noteLosses(survey, lowered);
   yield* noteErasure(survey, lowered);
   const topics = [...lowered.keys()];
-  const partitions = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
+  const settingsById = new Map([...lowered].map(([{ id }, settings]) => [id, settings]));
+  const local = yield* survey.measure(topics, (topic) => lowered.get(topic) as TopicSettings);
+  const partitions = local.some(({ expiry }) => expiry?.isRemoteUnknown)
+    ? yield* together(local.map((part) => withTierExpiry(context, part, settingsById.get(part.topic) as TopicSettings)))
+    : local;
   // A protected queue is also safe from a change that would take its messages later.
   const exposed = topics.filter(
     (one) => survey.mayFeedProtected(one) && exposes(one, lowered.get(one) as TopicSettings),

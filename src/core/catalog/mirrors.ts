@@ -162,8 +162,15 @@ function takeOver(catalog: Catalog, hidden: Topic): Result<CatalogDecision> {
   const wanted = { ...hidden.settings, ...withheld };
   // The mirror reports a mapping that another topic has taken meanwhile when it next updates the copy.
   const isTaken = [...catalog.topics()].some((other) => other !== frozen && mappingsClash(wanted, other.settings));
-  const own = [...new Set([...(hidden.own ?? []), ...namesOf(withheld)])];
-  const topic = nextVersion(hidden, { ...hidden, name, mirror: link, ...(!isTaken && { settings: wanted, own }) });
+  const applied = isTaken ? picked(wanted, withheld.archive ? ['archive'] : []) : withheld;
+  const own = [...new Set([...(hidden.own ?? []), ...namesOf(applied)])];
+  const topic = nextVersion(hidden, {
+    ...hidden,
+    name,
+    mirror: link,
+    settings: { ...hidden.settings, ...applied },
+    own,
+  });
   const gone = frozen === undefined ? [] : [{ type: 'topicGone', id: frozen.id } as const];
   return ok({ records: [...gone, { type: 'topic', topic }], topic });
 }

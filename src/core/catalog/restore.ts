@@ -11,6 +11,8 @@ import {
   type RestoreMark,
   restoreMark,
 } from '../../model/operations/backup.ts';
+import { ARCHIVE_EDITS, INHERITED_ARCHIVES } from '../../model/topics/archive.ts';
+import { inheritedArchives } from './archives.ts';
 import type { Catalog } from './catalog.ts';
 import { PRODUCER_BLOCK, type TopicDefaults } from './decide.ts';
 import type { CatalogRecord } from './record.ts';
@@ -35,12 +37,14 @@ export interface RestoreDecision {
 }
 
 export function portableRecords(catalog: Catalog): PortableRecord[] {
-  return [...catalog.snapshot()].flatMap((record): PortableRecord[] => {
+  const records = [...catalog.snapshot()].flatMap((record): PortableRecord[] => {
     if (record.type === 'topic' && record.topic.kept !== undefined) return [];
     if (record.type !== 'documents') return isBackedUpRecord(record.type) ? [record as PortableRecord] : [];
+    if (record.namespace === INHERITED_ARCHIVES || record.namespace === ARCHIVE_EDITS) return [];
     const written = record.written.filter(({ key }) => isBackedUpDocument(record.namespace, key));
     return isBackedUpDocument(record.namespace) ? [{ ...record, written }] : [];
   });
+  return [...records, ...inheritedArchives(catalog)];
 }
 
 /** Every step can be repeated. */

@@ -205,19 +205,21 @@ export const STATE_KINDS = {
   secret: { title: 'The secret with which nodes log in to each other', documents: [['auth', 'secret']], ...LOCAL },
   login: { title: 'Logins to the portal', documents: [['logins', '']], ...LOCAL },
   remote: {
-    title: 'Archives, and where tiered records are in the object store',
+    title: 'Which objects in the store have the tiered and archived records',
     documents: [
       ['remote-tier', ''],
       ['remote-archive', ''],
-      ['remote-edits', ''],
     ],
     ...LOCAL,
     prune: 'with its topic',
   },
-  /** A backup has every archive in this form. */
+  /** A backup has every archive as an inherited one, with its edits applied. */
   inheritedArchive: {
-    title: 'Where the objects of archives are, for reading them after a restore',
-    documents: [['remote-inherited', '']],
+    title: 'Where archives are in the store, and what was deleted from them',
+    documents: [
+      ['remote-inherited', ''],
+      ['remote-edits', ''],
+    ],
     ...OF_SITE,
     ...UNDECLARED,
   },

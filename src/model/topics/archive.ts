@@ -4,8 +4,8 @@
  */
 import type { PartitionId } from '../ids.ts';
 import { type Documents, type DocumentWrite, type MetadataDocument, parsedDocument } from '../metadata/documents.ts';
-import { parseHead, REMOTE_NAMESPACES, type RemoteHead } from './remote.ts';
-import type { Topic } from './topic.ts';
+import { parseHead, REMOTE_NAMESPACES, type RemoteHead, type Retention } from './remote.ts';
+import type { Topic, TopicSettings } from './topic.ts';
 
 export const ARCHIVE_EDITS = 'remote-edits';
 /** The heads that a backup has brought from another cluster. Their `partition` is negative. */
@@ -29,6 +29,11 @@ export const editOf = (
   bound: ArchiveEdit['bound'],
   offsets: readonly (readonly [PartitionId, number])[],
 ): DocumentWrite => ({ key, json: JSON.stringify({ bound, offsets: Object.fromEntries(offsets) }) });
+
+export const archiveRetentionOf = (settings: TopicSettings): Retention => ({
+  retentionMs: settings.archiveRetentionMs ?? -1,
+  retentionBytes: settings.archiveRetentionBytes ?? -1,
+});
 
 export const isInherited = ({ partition }: RemoteHead): boolean => partition < 0;
 

@@ -45,7 +45,7 @@ export interface RemoteHead extends Retention {
   readonly end: number;
   readonly bytes: number;
   readonly maxTimestamp: number;
-  /** The local log lost uploaded records, and continues at this offset. */
+  /** The local log lost uploaded records, and continues at this offset. An archive has left out the records before it. */
   readonly resumeAt: number;
   /** While a shortened retention can be taken back: the objects that it would delete end at `before`. */
   readonly hidden?: Retention & { readonly before: number };
@@ -55,11 +55,17 @@ export interface RemoteHead extends Retention {
   readonly cutAt?: number;
   /** An archive's records before this offset are older than the app that has the name. */
   readonly appFrom?: number;
+  /** Of an archive: the logs of earlier topics that may have some of this partition's records. */
+  readonly earlier?: readonly PartitionId[];
+  /** Of an archive: where the partition began while an undo had frozen this version of its topic. */
+  readonly frozen?: { readonly version: number; readonly begin: number };
   /** The document's version; 0 before the first commit. */
   readonly version: number;
 }
 
 export const parseHead = ({ json, version }: MetadataDocument): RemoteHead => ({ ...JSON.parse(json), version });
+
+export const headJson = (head: RemoteHead): string => JSON.stringify({ ...head, version: undefined });
 
 export interface SyncCall {
   readonly type: 'sync';
@@ -77,12 +83,15 @@ export interface SyncCall {
   /** The age limit spares the records from this offset on. */
   readonly neededFrom?: number;
   readonly backlogBytes: number;
+  /** Records that one of these logs has are not uploaded again. */
+  readonly earlier?: readonly RemoteHead[];
   /** For each local segment that is not fully uploaded: its end offset, and a time that none of its appends is after. */
   readonly appended: readonly (readonly [end: number, at: number])[];
 }
 
 export type RemoteCall =
   | SyncCall
+  | { readonly type: 'expiry'; readonly head: RemoteHead; readonly retention: Retention }
   | { readonly type: 'trim'; readonly head: RemoteHead; readonly offset: number }
   | { readonly type: 'read'; readonly head: RemoteHead; readonly offset: number; readonly bytesMax: number }
   | { readonly type: 'find'; readonly head: RemoteHead; readonly time: number };
@@ -99,6 +108,8 @@ export type Loan = Int32Array;
 export interface RemoteResults {
   sync: RemoteHead;
   trim: RemoteHead;
+  /** The number of offsets that the retention would delete now. */
+  expiry: number;
   /** With a loan, the bytes are a view of the service's memory. */
   read: RemoteRecords & { readonly loan?: Loan };
   find: { readonly offset: Offset; readonly timestamp: number } | null;

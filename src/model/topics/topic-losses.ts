@@ -34,8 +34,12 @@ const ARCHIVE_LIMITS: readonly Limit<TopicSettings>[] = [
   [(one) => one.archiveRetentionBytes, (bytes) => `archived ${beyondBytes(bytes)} in a partition`],
 ];
 
+/** The limits also apply to an archive that was switched off, or whose setting was reset. */
+export const archiveLosses = (before: TopicSettings, after: TopicSettings): string[] =>
+  lowered(ARCHIVE_LIMITS, before, after);
+
 export function topicLosses(before: TopicSettings, after: TopicSettings): string[] {
-  const losses = lowered([...TOPIC_LIMITS, ...(before.archive === undefined ? [] : ARCHIVE_LIMITS)], before, after);
+  const losses = [...lowered(TOPIC_LIMITS, before, after), ...archiveLosses(before, after)];
   if (!mayExpire(after) || Math.max(after.retentionMs, after.retentionBytes) < 0) return losses;
   if (waitsForFewer(after, before)) losses.push('unconsumed messages beyond the retention');
   if (before.archive && !after.archive) losses.push('messages beyond the retention, which are no longer archived');

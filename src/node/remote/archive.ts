@@ -1,12 +1,13 @@
-/** Searches a topic's archive, in the order of partitions and offsets. */
+/** Searches a topic's archive, in the order of partitions and offsets, and counts what a retention would delete. */
 
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { detach, sizeOf } from '../../admin/messages/scan.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Message } from '../../client/message.ts';
 import { compileQuery } from '../../filter/query.ts';
 import { MIB } from '../../model/limits.ts';
 import { endOf } from '../../model/topics/archive.ts';
-import type { ArchivePage, ArchiveQuery, RemoteHead, RemoteRecords } from '../../model/topics/remote.ts';
+import type { ArchivePage, ArchiveQuery, RemoteHead, RemoteRecords, Retention } from '../../model/topics/remote.ts';
 import { committedIn } from '../../records/committed-batches.ts';
 import { type DataObject, decodeBlock, hashKey, messagesIn, type Span, uint32s } from './format.ts';
 import type { RemoteReader } from './reader.ts';
@@ -26,10 +27,10 @@ function* decodableIn(head: RemoteHead, records: RemoteRecords, offset: number):
 }
 
 /** Yields matching messages, and after each download the offset up to which the search is complete. */
-async function* scan(
+export async function* scan(
   reader: RemoteReader,
   head: RemoteHead,
-  query: ArchiveQuery,
+  query: Omit<ArchiveQuery, 'limit'>,
   start: number,
 ): AsyncGenerator<Message | number> {
   const { key, messageId, from = -Infinity, to = Infinity, offset = Infinity } = query;
@@ -61,6 +62,7 @@ export async function searchArchive(
   reader: RemoteReader,
   heads: readonly RemoteHead[],
   query: ArchiveQuery,
+  locate = async (head: RemoteHead) => head,
 ): Promise<ArchivePage<Message>> {
   const [firstPartition = -Infinity, firstOffset = 0] = query.cursor?.split(':').map(Number) ?? [];
   const selected = heads.filter(
@@ -69,7 +71,8 @@ export async function searchArchive(
   const deadline = performance.now() + SEARCH_MS_MAX;
   const items: ArchivePage<Message>['items'][number][] = [];
   let bytes = 0;
-  for (const head of selected.sort((a, b) => a.partition - b.partition)) {
+  for (const stored of selected.sort((a, b) => a.partition - b.partition)) {
+    const head = await locate(stored);
     const start = Math.max(head.begin, query.offset ?? 0, head.partition === firstPartition ? firstOffset : 0);
     for await (const found of scan(reader, head, query, start)) {
       if (typeof found === 'number') {
@@ -83,4 +86,17 @@ export async function searchArchive(
     }
   }
   return { items, cursor: null };
+}
+
+/** The number of offsets that this retention would delete now. */
+export async function countExpired(reader: RemoteReader, head: RemoteHead, limits: Retention): Promise<number> {
+  const { retentionMs, retentionBytes } = limits;
+  let [{ bytes }, count] = [head, 0];
+  for await (const object of reader.objects(head, () => true)) {
+    bytes -= object.bytes;
+    const isOld = retentionMs >= 0 && brokerNow() - object.agesFrom > retentionMs;
+    if (object.end > head.begin && !isOld && (retentionBytes < 0 || bytes < retentionBytes)) break;
+    count += Math.max(0, object.end - Math.max(object.base, head.begin));
+  }
+  return count;
 }

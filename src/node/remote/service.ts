@@ -11,10 +11,18 @@ import type { Message } from '../../client/message.ts';
 import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
 import { MIB } from '../../model/limits.ts';
 import { UNDO_DOCUMENTS } from '../../model/operations/undo.ts';
-import { ARCHIVE_EDITS, edited, endOf } from '../../model/topics/archive.ts';
+import {
+  ARCHIVE_EDITS,
+  edited,
+  INHERITED_ARCHIVES,
+  isInherited,
+  lengthOfLog,
+  WHOLE_LOG,
+} from '../../model/topics/archive.ts';
 import {
   type ArchivePage,
   type ArchiveQuery,
+  headJson,
   OBJECT_BYTES,
   parseHead,
   REMOTE_NAMESPACES,
@@ -22,14 +30,17 @@ import {
   type RemoteHead,
   type RemoteKind,
   type RemoteRecords,
+  type Retention,
   remoteFault,
+  type SyncCall,
 } from '../../model/topics/remote.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { openStore } from '../../object-stores/open.ts';
 import { type ObjectStore, putVerified, StoreError } from '../../object-stores/store.ts';
-import { searchArchive } from './archive.ts';
+import { countExpired, searchArchive } from './archive.ts';
 import { TransferBudget } from './budget.ts';
 import { refuseCopiedDirectory } from './copy-guard.ts';
+import { located, sharedTo } from './earlier-archives.ts';
 import { RemoteReader } from './reader.ts';
 import { RemoteWriter } from './writer.ts';
 
@@ -45,6 +56,14 @@ const OBSOLETE_MAX = 100_000;
 const PROBE_WAIT_MS = 3_000;
 /** An older upload of a test object was interrupted. */
 const PROBE_MS_MAX = 600_000;
+
+/** An earlier log has records in place of its successor, so it keeps them at least as long. */
+function keptFor(head: RemoteHead, successor: RemoteHead | undefined): RemoteHead {
+  if (head.kind === 'tier' || successor === undefined) return head;
+  const longer = (limit: keyof Retention): number =>
+    Math.min(head[limit], successor[limit]) < 0 ? -1 : Math.max(head[limit], successor[limit]);
+  return { ...head, retentionMs: longer('retentionMs'), retentionBytes: longer('retentionBytes') };
+}
 
 function faultOf(error: unknown): Fault {
   const isCorrupt = error instanceof StoreError && error.kind === 'corrupt';
@@ -113,15 +132,8 @@ export class RemoteService {
     this.#reader = new RemoteReader(store, memory * MEMORY_SHARE);
     this.#uploads = new TransferBudget(memory * MEMORY_SHARE);
     this.#writer = new RemoteWriter(store, this.#reader, {
-      read: async ({ partition }, offset, bytesMax) => {
-        const records = await this.#broker.ask<RemoteRecords>(`partition/${partition}`, {
-          type: 'read',
-          offset,
-          bytesMax,
-        });
-        return { ...records, aborted: records.aborted ?? [] };
-      },
-      commit: (head) => this.#writeHead(head, JSON.stringify({ ...head, version: undefined })),
+      read: (head, offset, bytesMax) => this.#readPartition(head, offset, bytesMax),
+      commit: (head) => this.#writeHead(head),
       discard: (keys) => {
         for (const key of keys) if (this.#obsolete.length < OBSOLETE_MAX) this.#obsolete.push(key);
       },
@@ -152,7 +164,7 @@ export class RemoteService {
   }
 
   readonly searchArchive = (heads: readonly RemoteHead[], query: ArchiveQuery): Promise<ArchivePage<Message>> =>
-    searchArchive(this.#reader, heads, query).catch((error) =>
+    searchArchive(this.#reader, heads, query, this.#locate).catch((error) =>
       Promise.reject(error instanceof CallboardError ? error : CallboardError.from(faultOf(error))),
     );
 
@@ -160,10 +172,9 @@ export class RemoteService {
     this.#stopping.signal.throwIfAborted();
     if (call.type === 'trim') return this.#writer.trim(call.head, call.offset);
     if (call.type === 'find') return this.#reader.findTime(call.head, call.time);
+    if (call.type === 'expiry') return countExpired(this.#reader, call.head, call.retention);
     if (call.type === 'sync')
-      return this.#uploads.run(MIB + UPLOAD_COPIES * Math.min(OBJECT_BYTES, call.backlogBytes), () =>
-        this.#writer.sync(call),
-      );
+      return this.#uploads.run(MIB + UPLOAD_COPIES * Math.min(OBJECT_BYTES, call.backlogBytes), () => this.#sync(call));
     const records = await this.#reader.read(call.head, call.offset, call.bytesMax);
     // Posting a view copies its whole buffer, unless that is shared.
     return records.loan !== undefined || 2 * records.bytes.length > records.bytes.buffer.byteLength
@@ -171,12 +182,38 @@ export class RemoteService {
       : { ...records, bytes: new Uint8Array(records.bytes) };
   }
 
+  /** Passes over the records that an earlier log has, in place of an upload. */
+  async #sync(call: SyncCall): Promise<RemoteHead> {
+    if (!call.earlier?.length || call.uploadTo <= call.head.end) return this.#writer.sync(call);
+    const head = await this.#writer.sync({ ...call, uploadTo: 0 });
+    const from = Math.max(head.end, call.begin);
+    const read = (offset: number, bytesMax: number) => this.#readPartition(head, offset, bytesMax);
+    let { uploadTo } = call;
+    for (const earlier of await Promise.all(call.earlier.map(this.#locate))) {
+      if (earlier.begin > from && lengthOfLog(earlier) > 0) uploadTo = Math.min(uploadTo, earlier.begin);
+      const end = await sharedTo(this.#reader, read, earlier, from, call.uploadTo);
+      if (end === from) continue;
+      const next = { ...head, begin: head.root === null ? end : head.begin, end, resumeAt: end };
+      return { ...next, version: await this.#writeHead(next) };
+    }
+    return this.#writer.sync({ ...call, head, uploadTo });
+  }
+
+  async #readPartition({ partition }: RemoteHead, offset: number, bytesMax: number): Promise<RemoteRecords> {
+    const records = await this.#broker.ask<RemoteRecords>(`partition/${partition}`, { type: 'read', offset, bytesMax });
+    return { ...records, aborted: records.aborted ?? [] };
+  }
+
+  readonly #locate = (head: RemoteHead): Promise<RemoteHead> => located(this.#store, this.#reader, head);
+
   async #heads(kind: RemoteKind): Promise<RemoteHead[]> {
     return (await this.#broker.readDocuments(REMOTE_NAMESPACES[kind])).map(parseHead);
   }
 
-  #writeHead({ kind, partition, version }: RemoteHead, json: string | null): Promise<number> {
-    return this.#broker.writeDocuments(REMOTE_NAMESPACES[kind], [{ key: String(partition), json, ifVersion: version }]);
+  /** Fails unless the document still has the head's version. */
+  #writeHead(head: RemoteHead, json: string | null = headJson(head)): Promise<number> {
+    const namespace = isInherited(head) ? INHERITED_ARCHIVES : REMOTE_NAMESPACES[head.kind];
+    return this.#broker.writeDocuments(namespace, [{ key: String(head.partition), json, ifVersion: head.version }]);
   }
 
   async #cleanUp(): Promise<void> {
@@ -204,9 +241,10 @@ export class RemoteService {
     if (edits.length === 0) return;
     await mapConcurrently(await storedArchives(broker), async (stored) => {
       const head = edited(stored, edits);
-      const begin = head.begin < endOf(head) ? head.begin : head.end;
-      const json = JSON.stringify({ ...head, begin, version: undefined });
-      if (json !== JSON.stringify({ ...stored, version: undefined })) await this.#writeHead(head, json);
+      if (headJson(head) === headJson(stored)) return;
+      const isEmptied = head.begin >= (head.cutAt ?? WHOLE_LOG);
+      if (isEmptied && isInherited(head)) await this.#writeHead(head, null);
+      else await this.#writeHead(isEmptied ? { ...head, begin: head.end } : head);
     });
     await broker.writeDocuments(
       ARCHIVE_EDITS,
@@ -214,8 +252,26 @@ export class RemoteService {
     );
   }
 
+  /** Records once how far each inherited log has got since the backup. Its objects are never changed or deleted. */
+  async #measureInherited(): Promise<void> {
+    const heads = (await this.#broker.readDocuments(INHERITED_ARCHIVES)).map(parseHead);
+    await mapConcurrently(
+      heads.filter(({ sequence }) => sequence === 0),
+      async (head) => {
+        const found = await this.#locate(head);
+        if (found.root === null && lengthOfLog(head) > 0)
+          this.#broker.host.logger.warn(
+            { folder: head.folder },
+            "the store at remote.url lacks a restored topic's archive",
+          );
+        await this.#writeHead({ ...(found.root === null ? head : found), sequence: 1 });
+      },
+    );
+  }
+
   async #sweep(collectsOrphans: boolean): Promise<void> {
     await this.#applyEdits().catch(this.#warn);
+    await this.#measureInherited().catch(this.#warn);
     // The heads are read first, so a topic that is missing afterwards was deleted, and is not merely new.
     const heads = [...(await this.#heads('tier')), ...(await this.#heads('archive'))];
     if (heads.length === 0) return;
@@ -224,15 +280,15 @@ export class RemoteService {
       withKept: true,
     });
     const existing = new Map(topics.map((topic) => [topic.id, topic]));
+    const successors = new Map(heads.flatMap((head) => (head.earlier ?? []).map((log) => [log, head] as const)));
     for (const head of heads) {
       // Earlier releases recorded no owner, and could record a topic's hidden name.
       const { name: topicName = head.topicName, createdBy: owner = head.owner } = existing.get(head.topic) ?? {};
       if (head.kind === 'archive' && (topicName !== head.topicName || owner !== head.owner))
-        await this.#writeHead(head, JSON.stringify({ ...head, topicName, owner, version: undefined })).catch(
-          this.#warn,
-        );
+        await this.#writeHead(head, headJson({ ...head, topicName, ...(owner && { owner }) })).catch(this.#warn);
       if (collectsOrphans) await this.#writer.collectOrphans(head).catch(this.#warn);
-      if (!existing.has(head.topic)) await this.#retire(head).catch(this.#warn);
+      if (!existing.has(head.topic))
+        await this.#retire(keptFor(head, successors.get(head.partition))).catch(this.#warn);
     }
   }
 
@@ -243,7 +299,7 @@ export class RemoteService {
       return;
     }
     const emptied = { ...head, root: null };
-    const version = await this.#writeHead(head, JSON.stringify(emptied));
+    const version = await this.#writeHead(emptied);
     await mapConcurrently(await this.#store.list(head.folder), (name) => this.#store.delete(`${head.folder}/${name}`));
     await this.#store.deleteTemporaries?.(head.folder, () => true);
     await this.#store.delete(head.folder);

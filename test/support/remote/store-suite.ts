@@ -9,7 +9,8 @@ import { type Need, needs } from '../optional.ts';
 import { until } from '../until.ts';
 import { contentOf, describe, FIRST_TIME, fill, range, readThrough, startBroker } from './harness.ts';
 
-export function testStore(name: string, start: () => Promise<StoreServer>, ...all: Need[]): void {
+/** Returns the function that starts the server once. */
+export function testStore(name: string, start: () => Promise<StoreServer>, ...all: Need[]) {
   let starting: Promise<StoreServer> | undefined;
   const server = (): Promise<StoreServer> => (starting ??= start());
   test.after.always(async () => (await starting)?.stop());
@@ -93,4 +94,5 @@ export function testStore(name: string, start: () => Promise<StoreServer>, ...al
       const settings = { ...(await server()).settings, 'remote.secretKey': 'wrong', 'remote.user': 'stranger' };
       await t.throwsAsync(startBroker(settings), { message: /cannot use remote.url .*(Signature|Permission denied)/ });
     });
+  return server;
 }
