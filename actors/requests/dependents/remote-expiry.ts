@@ -6,7 +6,7 @@ import type { PartitionId } from '../../../src/model/ids.ts';
 import { NO_ANSWER } from '../../../src/model/operations/dependents.ts';
 import { type Impact, NO_IMPACT, noting } from '../../../src/model/operations/impact.ts';
 import { messagesText } from '../../../src/model/operations/impact-text.ts';
-import { ARCHIVE_EDITS, archiveRetentionOf, edited } from '../../../src/model/topics/archive.ts';
+import { archiveRetentionOf } from '../../../src/model/topics/archive.ts';
 import {
   parseHead,
   REMOTE_NAMESPACES,
@@ -24,17 +24,14 @@ import type { Measured } from './survey.ts';
 /** A store that hangs must not hold up a change of settings. */
 const ANSWER_MS_MAX = 5_000;
 
-/** Returns the number of offsets. */
+/** Returns the number of offsets, including those that an undo could still bring back. */
 export function* remoteExpiry(
   { actor, metadata: { documents }, remote }: RequestContext,
   partitions: readonly PartitionId[],
   kind: RemoteKind,
   retention: Retention,
 ): Task<Result<number>> {
-  const edits = kind === 'archive' ? documents.list(ARCHIVE_EDITS) : [];
-  const heads = partitions
-    .flatMap((log) => documents.get(REMOTE_NAMESPACES[kind], String(log)) ?? [])
-    .map((document) => edited(parseHead(document), edits));
+  const heads = partitions.flatMap((log) => documents.get(REMOTE_NAMESPACES[kind], String(log)) ?? []).map(parseHead);
   if (heads.length === 0) return ok(0);
   if (remote === undefined) return failed('STORAGE_FAILED', 'this node has no remote.url');
   const count = (head: RemoteHead): Task<Result<number>> =>
