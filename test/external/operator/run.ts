@@ -22,6 +22,7 @@
  */
 import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
+import { type Layout, layoutOf } from '../../support/operator/layout.ts';
 import { favour, plan, planWithStandby, type Step } from '../../support/operator/plan.ts';
 import { describeFailure, type Result, runScenario } from '../../support/operator/scenario.ts';
 import { shrink } from '../../support/operator/shrink.ts';
@@ -34,7 +35,7 @@ Issues an operator's commands at random on real nodes. Needs PostgreSQL and Mosq
   --steps K           the steps of each seed (default: 20, or 9 with --standby)
   --only 3,7          runs only these steps
   --favour PATTERN    makes every other step one whose name matches, such as undo
-  --cluster           three nodes with accounts, instead of one without
+  --cluster           three nodes with accounts, instead of one
   --standby           adds a second site with a mirror, and steps that lose and switch sites
   --shards N          the shards of each node (default: 1)
   --parallel P        how many seeds run at once (default: 4, or 2 with --cluster)
@@ -76,8 +77,8 @@ const [seeds, from, length] = [
   count('steps', values.steps, values.standby ? 9 : 20),
 ];
 const only = values.only?.split(',').map((one) => count('only', one, 0));
-const layout = { isCluster: values.cluster, hasStandby: values.standby, shards: count('shards', values.shards, 1) };
-const parallel = count('parallel', values.parallel, layout.isCluster ? 2 : 4);
+const sites = { isCluster: values.cluster, hasStandby: values.standby, shards: count('shards', values.shards, 1) };
+const parallel = count('parallel', values.parallel, sites.isCluster ? 2 : 4);
 const shrinkMs = 1_000 * count('shrink-seconds', values['shrink-seconds'], 300);
 
 // The nodes inherit the cache, so each source file is compiled once.
@@ -96,15 +97,15 @@ function replayCommand(seed: number, steps: readonly Step[]): string {
     `--from ${seed} --steps ${length}`,
     steps.length < length && steps.length > 0 && `--only ${steps.map(({ number }) => number)}`,
     values.favour && `--favour '${values.favour}'`,
-    layout.isCluster && '--cluster',
-    layout.hasStandby && '--standby',
-    layout.shards > 1 && `--shards ${layout.shards}`,
+    sites.isCluster && '--cluster',
+    sites.hasStandby && '--standby',
+    sites.shards > 1 && `--shards ${sites.shards}`,
   ];
   return `npm run test:operator -- ${flags.filter(Boolean).join(' ')} --no-shrink`;
 }
 
 /** Looks for fewer steps that cause the first violation again. */
-async function shorten(steps: readonly Step[], failure: Result): Promise<[readonly Step[], Result]> {
+async function shorten(layout: Layout, steps: readonly Step[], failure: Result): Promise<[readonly Step[], Result]> {
   const [{ kind, subject } = { kind: '', subject: '' }] = failure.violations;
   const deadline = performance.now() + shrinkMs;
   let last = failure;
@@ -123,8 +124,9 @@ const known = new Map<string, number[]>();
 
 async function runSeed(seed: number): Promise<void> {
   const began = performance.now();
-  const planned = (layout.hasStandby ? planWithStandby : plan)(seed, length, layout.isCluster);
-  const drawn = values.favour ? favour(planned, new RegExp(values.favour), layout.isCluster) : planned;
+  const layout = layoutOf(seed, sites);
+  const planned = (layout.hasStandby ? planWithStandby : plan)(seed, length, layout);
+  const drawn = values.favour ? favour(planned, new RegExp(values.favour), layout) : planned;
   const steps = drawn.filter(({ number }) => only?.includes(number) ?? true);
   const result = await runScenario(targets, layout, steps);
   for (const { description } of result.known) known.set(description, [...(known.get(description) ?? []), seed]);
@@ -135,7 +137,7 @@ async function runSeed(seed: number): Promise<void> {
   if (values.verbose) console.log(`${verdict ? '' : describeFailure(result)}\n${result.log}`);
   if (!verdict) return;
   failed.push(seed);
-  const [shortest, failure] = values['no-shrink'] ? [steps, result] : await shorten(steps, result);
+  const [shortest, failure] = values['no-shrink'] ? [steps, result] : await shorten(layout, steps, result);
   console.log(`\nSeed ${seed} fails with ${shortest.length} steps:\n${describeFailure(failure)}`);
   console.log(`To replay it: ${replayCommand(seed, shortest)}\n`);
 }

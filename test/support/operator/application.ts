@@ -11,6 +11,8 @@ import { ignore } from '../stock-clients/client.ts';
 import { until } from '../until.ts';
 import { Crash, connectTo, QUEUE_SETTINGS, type RunningClient, startClient } from './clients.ts';
 import {
+  ALL_TOPICS,
+  APP,
   CONSUMERS,
   type Consumer,
   consumerNamed,
@@ -18,10 +20,10 @@ import {
   isConnector,
   isPlugin,
   PARTITIONS,
-  TOPICS,
 } from './consumers.ts';
+import { type Layout, settingsOf } from './layout.ts';
 import { Ledger, type Sent } from './ledger.ts';
-import { type Layout, ROLES, Site } from './site.ts';
+import { ROLES, type Role, Site } from './site.ts';
 import { Link, type Targets } from './targets.ts';
 import type { Violation } from './violations.ts';
 
@@ -72,6 +74,15 @@ export const TABLES = ['orders', 'orders_v2'] as const;
 /** They reach every partition. */
 export const KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
 
+/** What the rules of each of {@link ROLES} allow. */
+const EVERYTHING = [
+  ...(['topic', 'group', 'transaction', 'mqttClient', 'queue', 'exchange'] as const).map((type) => ({
+    type,
+    name: '*',
+  })),
+  { type: 'mqtt', name: '#' } as const,
+];
+
 const patiently = (work: Promise<unknown> | undefined, ms: number) =>
   Promise.race([work?.catch(ignore), sleep(ms, undefined, { ref: false })]);
 
@@ -94,6 +105,8 @@ export class Application {
   table: string = TABLES[0];
   /** How many numbers that commands reported were compared with the ledger. */
   comparisons = 0;
+  /** How many commands the app's user has carried out. */
+  commandsOfApp = 0;
   /** With which the web service answers a message that it cannot handle. */
   refusalStatus = 422;
   /** How far the timestamps of the load's messages are behind. */
@@ -146,10 +159,10 @@ export class Application {
     await Promise.all([
       // The ledger reads this topic, so it must not follow a default that a step shortens.
       create('effects', 1, { retentionMs: -1 }),
-      ...Object.entries(TOPICS).map(([name, settings]) => create(name, PARTITIONS, settings)),
+      ...ALL_TOPICS.map((name) => create(name, PARTITIONS, settingsOf(this.site.layout, name))),
     ]);
     // The job queue comes from a file at first. The client creates it again after a step has deleted it.
-    const queues = [{ name: 'mails', topics: ['mails'], settings: { ...QUEUE_SETTINGS, jobs: true } }];
+    const queues = [{ name: 'shop.mails', topics: ['shop.mails'], settings: { ...QUEUE_SETTINGS, jobs: true } }];
     await this.#setUp(['apply', '-', '--yes'], JSON.stringify({ queues }));
     await this.refreshTopics();
     this.#readEffects().catch(ignore);
@@ -159,11 +172,23 @@ export class Application {
   async #addUsers(): Promise<void> {
     for (const role of ROLES) {
       const login = this.site.loginOf(role);
-      if (login?.user === role) await this.#setUp(['user', 'add', role, '--admin', '--password-stdin'], login.password);
+      if (login?.user !== role) continue;
+      await this.#setUp(['user', 'add', role, '--password-stdin'], login.password);
+      await this.allowEverything(role);
     }
+    if (!this.site.layout.isApp) return;
+    // An app that adopts a user keeps its password.
+    await this.#setUp(['user', 'add', APP, '--password-stdin'], this.site.loginOf(APP)?.password);
+    await this.#setUp(['app', 'create', APP, '--adopt']);
   }
 
-  async #setUp(command: readonly string[], input: string): Promise<void> {
+  async allowEverything(user: Role): Promise<void> {
+    await using client = await connectTo(this.site);
+    const rules = EVERYTHING.map((resource) => ({ user, action: 'all' as const, ...resource }));
+    await persist(`the rules of ${user}`, () => client.access().addRules(rules));
+  }
+
+  async #setUp(command: readonly string[], input = ''): Promise<void> {
     await until(`callboard ${command.join(' ')}`, () => this.site.cli(command, input), {
       // An attempt that has timed out may have taken effect.
       accept: ({ status, text }) => status === 'done' || /exists/.test(text),
@@ -189,7 +214,7 @@ export class Application {
   }
 
   async #connectProducer(): Promise<void> {
-    this.#sender = await connectTo(this.site, 'producer');
+    this.#sender = await connectTo(this.site, this.site.loginOf('producer'));
     this.#producer = this.#sender.producer({ onError: ignore });
     this.#jobs = undefined;
   }
@@ -219,6 +244,9 @@ export class Application {
     await this.#connect();
     await this.refreshTopics();
     for (const plugin of CONSUMERS.filter(isPlugin)) this.ledger.startOver(plugin);
+    // Each site has an archive of its own.
+    for (const message of ALL_TOPICS.flatMap((topic) => this.ledger.messagesOf(topic)))
+      message.archiving = message.isStored ? 'due' : 'excused';
     this.#readEffects().catch(ignore);
   }
 
@@ -274,15 +302,15 @@ export class Application {
   }
 
   async #store({ id, topic, key, isSpecial }: Sent, givenDelayMs: number | undefined): Promise<unknown> {
-    if (topic === 'mails') {
-      this.#jobs ??= this.#sender.jobs<{ send(data: { id: number }): void }>('mails', {
+    if (topic === 'shop.mails') {
+      this.#jobs ??= this.#sender.jobs<{ send(data: { id: number }): void }>('shop.mails', {
         settings: QUEUE_SETTINGS,
         onError: ignore,
       });
       return this.#jobs.add('send', { id }, givenDelayMs === undefined ? {} : { delayMs: givenDelayMs });
     }
     const message = { topic, key, value: JSON.stringify({ id }), timestamp: Date.now() - this.producerLagMs };
-    const delayMs = givenDelayMs ?? (topic !== 'reminders' ? undefined : isSpecial ? '1d' : 100);
+    const delayMs = givenDelayMs ?? (topic !== 'shop.reminders' ? undefined : isSpecial ? '1d' : 100);
     return delayMs === undefined ? this.#producer.send(message) : this.#sender.schedule(message, { delayMs });
   }
 

@@ -4,7 +4,7 @@ import { ignore } from '../stock-clients/client.ts';
 import { STOCK_CLIENTS } from '../stock-clients/index.ts';
 import { type Consumer, isJavaScriptGroup } from './consumers.ts';
 import { ShareConsumer } from './share-consumer.ts';
-import type { Role, Site } from './site.ts';
+import type { Site } from './site.ts';
 
 export interface RunningClient {
   close(): Promise<unknown>;
@@ -30,16 +30,16 @@ const NO_EXPIRY = 0xffff_ffff;
 /** A client would warn whenever it changes a queue's lease. */
 const SILENT = { info: ignore, warn: ignore, error: ignore };
 
-/** Connects as the administrator, unless a role is given. */
-export const connectTo = (site: Site, role?: Role): Promise<Client> =>
-  connect(site.servers, { ...(role ? site.loginOf(role) : site.login), connectTimeoutMs: 60_000, logger: SILENT });
+/** Connects as the administrator, unless a login is given. */
+export const connectTo = (site: Site, login = site.login): Promise<Client> =>
+  connect(site.servers, { ...login, connectTimeoutMs: 60_000, logger: SILENT });
 
 /** A client would take an exception for a failed attempt, so a handler that has crashed never returns instead. */
 const handleOrHang = (handle: Handle, value: unknown): Promise<void> =>
   Promise.try(handle, value).catch((error) => (error instanceof Crash ? new Promise(ignore) : Promise.reject(error)));
 
 async function startStock(protocol: 'kafka' | 'mqtt' | 'amqp', site: Site, consumer: Consumer, handle: Handle) {
-  const login = site.loginOf('consumer');
+  const login = site.loginOf(site.roleOf(consumer));
   const client = await STOCK_CLIENTS[protocol]({
     addresses: protocol === 'kafka' ? site.brokers : site.addresses[protocol],
     ...(login && { login }),
@@ -64,7 +64,7 @@ async function startNative(site: Site, consumer: Consumer, setup: ClientSetup): 
   const { name, kind, sources, isOrdered } = consumer;
   const { handle, leaseMs = QUEUE_SETTINGS.leaseMs, hasCrashed } = setup;
   const settings = { ...QUEUE_SETTINGS, leaseMs, ...(isOrdered && { ordered: 'key' as const }) };
-  const client = await connectTo(site, 'consumer');
+  const client = await connectTo(site, site.loginOf(site.roleOf(consumer)));
   const [topics, onError] = [[...sources], ignore];
   const handleMessage = (message: { text(): string | null }) =>
     handleOrHang(handle, JSON.parse(message.text() ?? 'null'));
@@ -97,10 +97,11 @@ async function startNative(site: Site, consumer: Consumer, setup: ClientSetup): 
   }
 }
 
-function startShare(site: Site, { name, sources }: Consumer, handle: Handle): Promise<RunningClient> {
+function startShare(site: Site, consumer: Consumer, handle: Handle): Promise<RunningClient> {
+  const { name, sources } = consumer;
   return ShareConsumer.start({
     brokers: site.brokers,
-    login: site.loginOf('consumer'),
+    login: site.loginOf(site.roleOf(consumer)),
     group: name,
     topic: sources[0] as string,
     lockMs: QUEUE_SETTINGS.leaseMs,

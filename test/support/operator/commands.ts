@@ -2,9 +2,13 @@
 import type { Client } from '../../../src/client/index.ts';
 import { id, type PartitionIndex } from '../../../src/model/ids.ts';
 import type { QueueRef } from '../../../src/model/queues/queue.ts';
+import { alterShareGroupOffsets } from '../../../src/protocols/kafka/calls/alter-share-group-offsets.ts';
+import { deleteShareGroupOffsets } from '../../../src/protocols/kafka/calls/delete-share-group-offsets.ts';
+import { errors } from '../../../src/protocols/kafka/faults.ts';
 import type { Application } from './application.ts';
 import type { Consumer } from './consumers.ts';
 import type { Forms } from './operator.ts';
+import type { KafkaCall } from './site.ts';
 
 type Edge = 'begin' | 'end';
 
@@ -13,6 +17,15 @@ export const DEFAULT_RETENTION = 'topics.retentionMs';
 const SHORT_RETENTION_MS = 7;
 
 const edgeFlag = (to: Edge): string => `--to ${to === 'end' ? 'end' : 'beginning'}`;
+
+const kafkaEdgeFlag = (to: Edge): string => `--to-${to === 'end' ? 'latest' : 'earliest'}`;
+
+/** Returns none if the topic is missing. */
+export const edgeOffsets = ({ client }: Application, topic: string, to: Edge) =>
+  client
+    .admin()
+    .offsets(topic, to)
+    .catch(() => []);
 
 export const topicOf = async (client: Client, name: string) => (await client.admin().describeTopic(name)).topic;
 
@@ -66,6 +79,20 @@ export function shortRetention(name: string): Forms {
   };
 }
 
+export const archiveDeletion = (name: string): Forms => ({
+  cli: `archive delete ${name} --yes`,
+  api: ['DELETE', `/archives/${name}`],
+  client: [`deleteArchive('${name}')`, (admin, options) => admin.deleteArchive(name, options)],
+  bare: [`deleteArchive ${name}`, () => [{ call: 'deleteArchive', name }]],
+  hasPreview: true,
+});
+
+export const shortArchiveRetention = (name: string): Forms => ({
+  cli: `topic alter ${name} --set archiveRetentionMs=${SHORT_RETENTION_MS}`,
+  api: ['PATCH', `/topics/${name}`, { settings: { archiveRetentionMs: SHORT_RETENTION_MS } }],
+  hasPreview: true,
+});
+
 export const SHORT_DEFAULT_RETENTION: Forms = {
   cli: `config set ${DEFAULT_RETENTION} ${SHORT_RETENTION_MS}`,
   api: ['PUT', `/settings/${DEFAULT_RETENTION}`, { value: SHORT_RETENTION_MS }],
@@ -114,6 +141,61 @@ export const queueDeletion = (name: string): Forms => ({
   hasPreview: true,
 });
 
+interface KafkaResult {
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+/** Throws the first error of a raw response, in the form of the Kafka client's errors. */
+function checkResults(results: readonly (KafkaResult | null)[]): void {
+  for (const result of results) {
+    if (result === null) throw new Error('the connection closed');
+    if (result.errorCode === errors.NONE) continue;
+    const [apiId] = Object.entries(errors).find(([, code]) => code === result.errorCode) ?? [];
+    throw Object.assign(new Error(apiId), { apiId, serverErrorMessage: result.errorMessage });
+  }
+}
+
+/** The forms of {@link queueReset}, and for a share group also that of Kafka's tool, which looks the offsets up first. */
+export async function consumerReset(
+  app: Application,
+  { kind, name }: Consumer,
+  topic: string,
+  to: Edge,
+): Promise<Forms> {
+  const offsets = kind === 'share' ? await edgeOffsets(app, topic, to) : [];
+  if (offsets.length === 0) return queueReset(name, topic, to);
+  const partitions = offsets.map(({ partition, offset }) => ({ partitionIndex: partition, startOffset: offset }));
+  const request = { groupId: name, topics: [{ topicName: topic, partitions }] };
+  return {
+    ...queueReset(name, topic, to),
+    kafka: [
+      `kafka-share-groups.sh --reset-offsets --execute --group ${name} --topic ${topic} ${kafkaEdgeFlag(to)}`,
+      async (_admin, wire) => {
+        const response = await (await wire()).request(alterShareGroupOffsets, 0, request);
+        checkResults([response, ...(response?.responses.flatMap((one) => one.partitions) ?? [])]);
+      },
+    ],
+  };
+}
+
+/** The forms of {@link queueDeletion}, and for a share group also one of the two that Kafka's tool has. */
+export function consumerDeletion({ kind, name, sources }: Consumer, what: 'group' | 'offsets'): Forms {
+  if (kind !== 'share') return queueDeletion(name);
+  const request = { groupId: name, topics: sources.map((topicName) => ({ topicName })) };
+  const deleteOffsets: KafkaCall = async (_admin, wire) => {
+    const response = await (await wire()).request(deleteShareGroupOffsets, 0, request);
+    checkResults([response, ...(response?.responses ?? [])]);
+  };
+  return {
+    ...queueDeletion(name),
+    kafka:
+      what === 'group'
+        ? [`kafka-share-groups.sh --delete --group ${name}`, (admin) => admin.deleteGroups({ groups: [name] })]
+        : [`kafka-share-groups.sh --delete-offsets --group ${name} --topic ${sources}`, deleteOffsets],
+  };
+}
+
 export const queueCleaning = (name: string, state: 'waiting' | 'failed' | 'completed'): Forms => ({
   cli: `queue clean ${name} --state ${state}`,
   api: ['POST', `/queues/${name}/clean`, { state }],
@@ -133,10 +215,7 @@ export const deadLetterDiscard = ({ deadLetters: name = '' }: Consumer): Forms =
 
 /** Kafka's tool looks the offsets up first, so it has no form if the topic is missing. */
 export async function groupReset(app: Application, group: string, topic: string, to: Edge): Promise<Forms> {
-  const offsets = await app.client
-    .admin()
-    .offsets(topic, to)
-    .catch(() => []);
+  const offsets = await edgeOffsets(app, topic, to);
   const partitionOffsets = offsets.map(({ partition, offset }) => ({ partition, offset: BigInt(offset) }));
   return {
     cli: `group reset ${group} --topic ${topic} ${edgeFlag(to)}`,
@@ -157,7 +236,7 @@ export async function groupReset(app: Application, group: string, topic: string,
     ],
     ...(offsets.length > 0 && {
       kafka: [
-        `kafka-consumer-groups.sh --reset-offsets --execute --group ${group} --topic ${topic} --to-${to === 'end' ? 'latest' : 'earliest'}`,
+        `kafka-consumer-groups.sh --reset-offsets --execute --group ${group} --topic ${topic} ${kafkaEdgeFlag(to)}`,
         (admin) => admin.alterConsumerGroupOffsets({ groupId: group, topics: [{ name: topic, partitionOffsets }] }),
       ],
     }),

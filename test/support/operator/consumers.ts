@@ -1,13 +1,17 @@
 /** The topics and consumers of the application that the operator's test runs. */
 
-/** The settings of each topic that the load writes to. */
+/** In some seeds, this app owns the names that have its prefix. */
+export const APP = 'shop';
+export const isAppsName = (name: string): boolean => name.startsWith(`${APP}.`);
+
+/** The settings of each topic that the load writes to, apart from those of the remote store, which a seed draws. */
 export const TOPICS: Readonly<Record<string, Readonly<Record<string, string | boolean>>>> = {
-  orders: {},
+  'shop.orders': {},
   payments: {},
-  reminders: {},
-  mails: {},
-  invoices: {},
-  transfers: {},
+  'shop.reminders': {},
+  'shop.mails': {},
+  'shop.invoices': {},
+  'shop.transfers': {},
   clicks: { keepUnconsumed: true },
   readings: { keepUnconsumed: true },
   events: { keepUnconsumed: true, mqttPrefix: 'events', amqpExchange: 'events' },
@@ -36,18 +40,24 @@ export interface Consumer {
 }
 
 export const CONSUMERS: readonly Consumer[] = [
-  { name: 'billing', kind: 'group', sources: ['orders'], owns: [], group: 'billing' },
-  { name: 'notifier', kind: 'group', sources: ['reminders'], owns: [], group: 'notifier' },
+  { name: 'shop.billing', kind: 'group', sources: ['shop.orders'], owns: [], group: 'shop.billing' },
+  { name: 'shop.notifier', kind: 'group', sources: ['shop.reminders'], owns: [], group: 'shop.notifier' },
   {
-    name: 'shipping',
+    name: 'shop.shipping',
     kind: 'queue',
-    sources: ['orders'],
-    owns: ['shipping.dlq', 'shipping.retry'],
-    deadLetters: 'shipping',
+    sources: ['shop.orders'],
+    owns: ['shop.shipping.dlq', 'shop.shipping.retry'],
+    deadLetters: 'shop.shipping',
   },
-  { name: 'mails', kind: 'jobs', sources: ['mails'], owns: ['mails.dlq', 'mails.results'], deadLetters: 'mails' },
-  { name: 'postings', kind: 'queue', sources: ['transfers'], owns: [], isOrdered: true },
-  { name: 'printer', kind: 'share', sources: ['invoices'], owns: [] },
+  {
+    name: 'shop.mails',
+    kind: 'jobs',
+    sources: ['shop.mails'],
+    owns: ['shop.mails.dlq', 'shop.mails.results'],
+    deadLetters: 'shop.mails',
+  },
+  { name: 'shop.postings', kind: 'queue', sources: ['shop.transfers'], owns: [], isOrdered: true },
+  { name: 'shop.printer', kind: 'share', sources: ['shop.invoices'], owns: [] },
   { name: 'meter', kind: 'mqtt', sources: ['events'], owns: [] },
   { name: 'audit', kind: 'amqp', sources: ['events'], owns: [] },
   {
@@ -66,16 +76,29 @@ export const CONSUMERS: readonly Consumer[] = [
     group: 'plugin.accounts',
     isExactlyOnce: true,
   },
-  { name: 'db', kind: 'connector', sources: ['orders'], owns: [], group: 'plugin.connector-db', isExactlyOnce: true },
+  {
+    name: 'db',
+    kind: 'connector',
+    sources: ['shop.orders'],
+    owns: [],
+    group: 'plugin.connector-db',
+    isExactlyOnce: true,
+  },
   {
     name: 'hook',
     kind: 'connector',
-    sources: ['orders', 'clicks'],
+    sources: ['shop.orders', 'clicks'],
     owns: ['plugin.connector-hook.dlq', 'plugin.connector-hook.retry'],
     group: 'plugin.connector-hook',
     deadLetters: 'plugin.connector-hook',
   },
-  { name: 'uplink', kind: 'connector', sources: ['orders', 'readings'], owns: [], group: 'plugin.connector-uplink' },
+  {
+    name: 'uplink',
+    kind: 'connector',
+    sources: ['shop.orders', 'readings'],
+    owns: [],
+    group: 'plugin.connector-uplink',
+  },
 ];
 
 export function consumerNamed(name: string): Consumer {
@@ -87,6 +110,8 @@ export function consumerNamed(name: string): Consumer {
 export const isPlugin = ({ kind }: Consumer): boolean => kind === 'plugin' || kind === 'actors';
 export const isConnector = ({ kind }: Consumer): boolean => kind === 'connector';
 export const isQueue = ({ kind }: Consumer): boolean => kind === 'queue' || kind === 'jobs';
+/** The `queue` commands also take a share group. */
+export const hasQueue = (consumer: Consumer): boolean => isQueue(consumer) || consumer.kind === 'share';
 /** A component runs inside the broker, and any other consumer is a client. */
 export const isComponent = (consumer: Consumer): boolean => isPlugin(consumer) || isConnector(consumer);
 
@@ -94,8 +119,8 @@ export const isComponent = (consumer: Consumer): boolean => isPlugin(consumer) |
 export const retentionWaitsFor = ({ kind }: Consumer, topic: string): boolean =>
   keepsUnconsumed(topic) || (kind !== 'group' && kind !== 'share');
 
-/** The group `billing` uses kafkajs instead. */
-export const isJavaScriptGroup = ({ kind, name }: Consumer): boolean => kind === 'group' && name !== 'billing';
+/** The group `shop.billing` uses kafkajs instead. */
+export const isJavaScriptGroup = ({ kind, name }: Consumer): boolean => kind === 'group' && name !== 'shop.billing';
 
 export const readersOf = (topic: string): Consumer[] => CONSUMERS.filter(({ sources }) => sources.includes(topic));
 export const ownerOf = (topic: string): Consumer | undefined => CONSUMERS.find(({ owns }) => owns.includes(topic));

@@ -49,7 +49,8 @@ export function checkDropped(app: Application, report: Report, consumer: Consume
   const entries = app.ledger.entries(consumer, select);
   // A delayed message may not be in its topic yet, and actors may have copied a message before they were disabled.
   const isInTransit = ({ message }: Entry) =>
-    message.topic === 'reminders' || (consumer.kind === 'actors' && message.id < app.conditionOf(consumer).heldFrom);
+    message.topic === 'shop.reminders' ||
+    (consumer.kind === 'actors' && message.id < app.conditionOf(consumer).heldFrom);
   const isWaiting = (entry: Entry) => isUntouched(entry) && !isInTransit(entry) && hasPosition(app, consumer, entry);
   const most = sum(entries.map(({ isCommitted, permittedRepeats }) => Number(!isCommitted) + permittedRepeats));
   const range = [entries.filter(isWaiting).length, most + app.ledger.strangers];
@@ -69,7 +70,9 @@ export function checkReplayed(app: Application, report: Report, consumer: Consum
 
 export function checkDeleted(app: Application, report: Report, topic: string): void {
   const sent = app.ledger.messagesOf(topic);
-  const stored = sent.filter(({ isAcknowledged, isStored }) => isAcknowledged && isStored && topic !== 'reminders');
+  const stored = sent.filter(
+    ({ isAcknowledged, isStored }) => isAcknowledged && isStored && topic !== 'shop.reminders',
+  );
   checkRange(app, report, 'deleted', impactIn(report)?.deleted, [stored.length, sent.length + app.ledger.strangers]);
 }
 

@@ -18,6 +18,8 @@ export interface Sent {
   isAcknowledged: boolean;
   /** False once a step may have deleted it from its topic. */
   isStored: boolean;
+  /** `done` once the test has found it in its topic's archive, and `excused` if it need never get there. */
+  archiving: 'due' | 'done' | 'excused';
 }
 
 export interface Entry {
@@ -50,6 +52,11 @@ export const isUntouched = (entry: Entry): boolean => isOwed(entry) && entry.han
 export const idIn = (value: unknown): number =>
   Number(/"id":(\d+)/.exec(value instanceof Uint8Array ? Buffer.from(value).toString() : String(value))?.[1]);
 
+export function idsOf(messages: readonly Sent[]): string {
+  const ids = messages.map(({ topic, id }) => `${topic} ${id}`);
+  return `${ids.length} messages (${ids.slice(0, 5).join(', ')}${ids.length > 5 ? ', …' : ''})`;
+}
+
 const KEYS = 4;
 /** Of the messages of a topic, every one with this period is special. */
 const SPECIAL_PERIOD = 5;
@@ -70,10 +77,19 @@ export class Ledger {
     const isSpecial = givenKey === undefined && index % SPECIAL_PERIOD === 0;
     // A keyed target skips a redriven message if its key has a later version, so such a message has its own key.
     const key = givenKey ?? (isSpecial ? `single-${id}` : `k${index % KEYS}`);
-    const message = { id, topic, key, isSpecial, follows, isAcknowledged: false, isStored: true };
+    const message: Sent = {
+      id,
+      topic,
+      key,
+      isSpecial,
+      follows,
+      isAcknowledged: false,
+      isStored: true,
+      archiving: 'due',
+    };
     this.#messages.push(message);
     for (const consumer of readersOf(topic)) {
-      const needsOperator = isSpecial && (consumer.deadLetters !== undefined || topic === 'reminders');
+      const needsOperator = isSpecial && (consumer.deadLetters !== undefined || topic === 'shop.reminders');
       const counts = { handled: 0, due: 1, permittedRepeats: 0, forbiddenRepeats: 0 };
       this.#account(consumer).set(id, { message, needsOperator, isCommitted: false, ...counts, beforeStep: counts });
     }
@@ -152,11 +168,17 @@ export class Ledger {
 
   /** A switch of sites has lost these messages. Their consumers owe nothing, but may have handled them. */
   lose(messages: readonly Sent[]): void {
+    this.excuseArchiving(messages);
     for (const message of messages) {
       message.isStored = false;
       for (const consumer of readersOf(message.topic))
         Object.assign(this.entry(consumer, message.id) ?? {}, { due: 0 });
     }
+  }
+
+  /** A deletion leaves the archive as it is, so the messages that were not there yet never arrive. */
+  excuseArchiving(messages: readonly Sent[]): void {
+    for (const message of messages) if (message.archiving === 'due') message.archiving = 'excused';
   }
 
   /** Notes that the topic may have lost these of the messages that were sent so far. */

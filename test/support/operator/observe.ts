@@ -1,7 +1,7 @@
 /** Waits for the application's consumers, and reads what the broker says about them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Application } from './application.ts';
-import { CONSUMERS, type Consumer, isConnector, isQueue } from './consumers.ts';
+import { CONSUMERS, type Consumer, hasQueue, isConnector } from './consumers.ts';
 import { type Entry, isOwed } from './ledger.ts';
 
 const POLL_MS = 100;
@@ -41,7 +41,7 @@ async function hasCommittedAll(app: Application, group: string, topics: readonly
 export async function hasNoBacklog(app: Application, consumer: Consumer): Promise<boolean> {
   const { name, kind, group } = consumer;
   if (group !== undefined) return hasCommittedAll(app, group, app.conditionOf(consumer).sources);
-  if (isQueue(consumer) || kind === 'share') {
+  if (hasQueue(consumer)) {
     const { ready, leased, delayed } = await app.client.admin().queues.describe(name);
     return ready + leased + delayed === 0;
   }

@@ -1,12 +1,19 @@
 /** Issues the commands of one step, and checks what holds for every command: its refusal, its dry run and its numbers. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Admin } from '@platformatic/kafka';
 import type { Application, Hold } from './application.ts';
-import { CONSUMERS, type Consumer, isConnector, isJavaScriptGroup, readersOf } from './consumers.ts';
+import { APP, CONSUMERS, type Consumer, isConnector, isJavaScriptGroup, readersOf } from './consumers.ts';
 import { checkDeleted, checkDropped, checkReplayed, impactIn, type Report } from './impact.ts';
 import { ALL, inTopic, isUntouched, type Selection } from './ledger.ts';
 import { configurationOf } from './observe.ts';
-import { type BareRequests, type ClientCall, OFFSET_RETENTION_MS, type Response, type Site } from './site.ts';
+import {
+  type BareRequests,
+  type ClientCall,
+  type KafkaCall,
+  type Login,
+  OFFSET_RETENTION_MS,
+  type Response,
+  type Site,
+} from './site.ts';
 
 const ENTRANCES = ['cli', 'api', 'client', 'bare', 'kafka', 'rabbitmq'] as const;
 type Entrance = (typeof ENTRANCES)[number];
@@ -16,7 +23,7 @@ export const FORMS = 60;
 /** The calls of Kafka and RabbitMQ have no field for an impact. */
 const reportsImpact = (entrance: Entrance): boolean => entrance !== 'kafka' && entrance !== 'rabbitmq';
 
-type HttpRequest = readonly [method: string, path: string, body?: object];
+type HttpRequest = readonly [method: string, path: string, body?: object | undefined];
 
 /** The forms of one command, by entrance. A step uses one of those that are given. */
 export interface Forms {
@@ -29,11 +36,15 @@ export interface Forms {
   /** The call of the native protocol, and its requests. */
   readonly bare?: readonly [typed: string, requests: BareRequests];
   /** The command of Kafka's tools, and the request that it makes. */
-  readonly kafka?: readonly [typed: string, call: (admin: Admin) => Promise<unknown>];
+  readonly kafka?: readonly [typed: string, call: KafkaCall];
   /** A request to RabbitMQ's management API. */
   readonly rabbitmq?: HttpRequest;
   /** It has a dry run, through every entrance that reports an impact. */
   readonly hasPreview?: boolean;
+  /** It may go ahead without an undo. Kafka's and RabbitMQ's calls cannot say so. */
+  readonly isFinal?: boolean;
+  /** Default: the administrator, or in an app's seed first the app's user, if the command names something of the app. */
+  readonly login?: Login | undefined;
   /** Default: the site that the application uses. */
   readonly site?: Site;
 }
@@ -54,6 +65,9 @@ const ATTEMPTS_MAX = 8;
 const RETRY_MS = 500;
 const PAUSE_ADVICE = /callboard (?:connector pause|plugin disable) ([\w-]+)/g;
 
+const DENIED = /_DENIED|AUTHORIZATION_FAILED/;
+export const UNDO_UNAVAILABLE = /UNDO_UNAVAILABLE/;
+
 const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'${word}'`);
 const wordsOf = (cli: string | readonly string[]): readonly string[] =>
   typeof cli === 'string' ? cli.split(' ') : cli;
@@ -73,6 +87,10 @@ export class Operator {
   readonly app: Application;
   /** The result of the last command. */
   response: Response = { status: 'done', text: '' };
+  /** Who has issued the last command, if it was not the administrator. */
+  login: Login | undefined;
+  /** The last command was refused for want of an undo, and then repeated as final. */
+  wasFinal = false;
   readonly #manner: Manner;
   readonly #transcript: string[];
   readonly #isSettled: boolean;
@@ -112,10 +130,12 @@ export class Operator {
     if (preview) await this.#checkUnchanged(before, 'a dry run');
     if (preview && mode === 'preview') return false;
     this.response = await this.#issue(forms, chosen);
+    this.wasFinal = forms.isFinal === true;
     if (preview) this.#keepReports(forms, preview, chosen);
     if (this.response.status !== 'refused') return true;
     await this.#checkUnchanged(before, 'a refused command');
     if (chosen === 'cli' || chosen === 'api') this.#checkWayForward(forms);
+    if (UNDO_UNAVAILABLE.test(this.response.text)) return this.#runAsFinal(forms, preview);
     return followsAdvice && (await this.#followAdvice()) && this.run(forms);
   }
 
@@ -215,6 +235,16 @@ export class Operator {
     if (this.response.status === 'done') this.app.ledger.demandReplay(consumer, topic);
   }
 
+  /** A command whose undo cannot be kept is refused, and so is its dry run, until the operator calls it final. */
+  async #runAsFinal(forms: Forms, preview: Response | undefined): Promise<boolean> {
+    const [command, { text }] = [nameOf(forms), this.response];
+    if (forms.isFinal || this.app.site.layout.shortage === undefined)
+      this.app.report('failed', command, `it is ${forms.isFinal ? 'final' : 'short of nothing'}, but is told: ${text}`);
+    if (this.#isSettled && preview?.status === 'done')
+      this.app.report('wrong impact', command, `its dry run did not say what the command does: ${text}`);
+    return !forms.isFinal && this.run({ ...forms, isFinal: true });
+  }
+
   #entranceOf(forms: Forms, form = this.#manner.form): Entrance {
     const given = ENTRANCES.filter((name) => forms[name] !== undefined);
     return given[form % given.length] ?? 'cli';
@@ -230,11 +260,25 @@ export class Operator {
       this.app.report('wrong impact', command, `it succeeded, although its dry run was refused: ${preview.text}`);
   }
 
-  /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
+  /** What the app's user may not do, it leaves to the administrator. */
   async #issue(forms: Forms, entrance: Entrance, isDryRun = false): Promise<Response> {
+    const { site } = this.app;
+    const [typed] = this.#prepare(forms, entrance, isDryRun);
+    if (site.layout.isApp && !('login' in forms) && typed.includes(`${APP}.`)) {
+      const response = await this.#repeatUntilKnown({ ...forms, login: site.loginOf(APP) }, entrance, isDryRun);
+      if (response.status === 'done' && !isDryRun) this.app.commandsOfApp++;
+      if (response.status === 'done' || !DENIED.test(response.text)) return response;
+    }
+    return this.#repeatUntilKnown(forms, entrance, isDryRun);
+  }
+
+  /** Repeats a command whose result is unknown. If it is then refused, an earlier attempt may have taken effect. */
+  async #repeatUntilKnown(forms: Forms, entrance: Entrance, isDryRun: boolean): Promise<Response> {
     const [typed, send] = this.#prepare(forms, entrance, isDryRun);
     const { name, layout } = forms.site ?? this.app.site;
-    const line = this.#transcript.push(layout.hasStandby ? `[${name}] ${typed}` : typed) - 1;
+    const prompt = layout.hasStandby ? `[${name}] ` : forms.login ? `[${forms.login.user}] ` : '';
+    const line = this.#transcript.push(prompt + typed) - 1;
+    this.login = forms.login;
     let response = await send();
     let attempts = 1;
     for (; response.status === 'unknown' && attempts < ATTEMPTS_MAX; attempts++)
@@ -245,20 +289,22 @@ export class Operator {
   }
 
   #prepare(forms: Forms, entrance: Entrance, isDryRun: boolean): [typed: string, send: () => Promise<Response>] {
-    const { cli = '', input, api, client, bare, kafka, rabbitmq, site = this.app.site } = forms;
-    const remark = isDryRun ? ' (dry run)' : '';
+    const { cli = '', input, api, client, bare, kafka, rabbitmq, isFinal = false, login, site = this.app.site } = forms;
+    const [mode, remark] = [{ isDryRun, isFinal }, `${isFinal ? ' (final)' : ''}${isDryRun ? ' (dry run)' : ''}`];
     if (entrance === 'client' && client)
-      return [`client: ${client[0]}${remark}`, () => site.client(client[1], isDryRun)];
-    if (entrance === 'bare' && bare) return [`call: ${bare[0]}${remark}`, () => site.bare(bare[1], isDryRun)];
-    if (entrance === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1])];
-    if (entrance === 'rabbitmq' && rabbitmq) return [curl('$RABBITMQ', rabbitmq), () => site.rabbitmq(...rabbitmq)];
+      return [`client: ${client[0]}${remark}`, () => site.client(client[1], mode, login)];
+    if (entrance === 'bare' && bare) return [`call: ${bare[0]}${remark}`, () => site.bare(bare[1], mode, login)];
+    if (entrance === 'kafka' && kafka) return [kafka[0], () => site.kafka(kafka[1], login)];
+    if (entrance === 'rabbitmq' && rabbitmq)
+      return [curl('$RABBITMQ', rabbitmq), () => site.rabbitmq(rabbitmq[0], rabbitmq[1], rabbitmq[2])];
     if (entrance === 'api' && api) {
-      const request = isDryRun ? asDryRun(api) : api;
-      return [curl('$API', request), () => site.api(...request)];
+      const [method, path, body] = isDryRun ? asDryRun(api) : api;
+      const typed = curl('$API', [method, path, body]) + (isFinal ? " -H 'callboard-final: true'" : '');
+      return [typed, () => site.api(method, path, body, login, isFinal)];
     }
-    const words = [...wordsOf(cli), ...(isDryRun ? ['--dry-run'] : [])];
+    const words = [...wordsOf(cli), ...(isFinal ? ['--final'] : []), ...(isDryRun ? ['--dry-run'] : [])];
     const typed = `callboard ${words.map(quoted).join(' ')}`.replaceAll(site.folder, '.');
-    return [typed, () => site.cli([...words, '--json'], input)];
+    return [typed, () => site.cli([...words, '--json'], input, login)];
   }
 
   async #checkUnchanged(before: Map<string, string> | undefined, what: string): Promise<void> {

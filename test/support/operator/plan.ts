@@ -4,17 +4,22 @@
  */
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { CONSUMERS, type Consumer, isComponent, isConnector } from './consumers.ts';
+import { hasAccounts, type Layout } from './layout.ts';
 import { FORMS, type Manner } from './operator.ts';
+import { ACCESS_ACTIONS } from './steps/access.ts';
 import type { Action, Draw } from './steps/action.ts';
-import { BAN_ACTIONS } from './steps/bans.ts';
+import { APP_ACTIONS } from './steps/apps.ts';
 import { COMPONENT_ACTIONS } from './steps/components.ts';
 import { CONNECTOR_ACTIONS } from './steps/connectors.ts';
 import { CRASH } from './steps/crashes.ts';
 import { EVENT_ACTIONS } from './steps/events.ts';
 import { GROUP_ACTIONS } from './steps/groups.ts';
 import { QUEUE_ACTIONS } from './steps/queues.ts';
+import { SCHEMA_ACTIONS } from './steps/schemas.ts';
 import { BESIDE_STANDBY, STANDBY_ACTIONS, SWITCHES } from './steps/standby.ts';
+import { STORE_ACTIONS } from './steps/store.ts';
 import { TIME_ACTIONS, WEEK, WEEKS_DOWN } from './steps/time.ts';
+import { TOOL_ACTIONS } from './steps/tools.ts';
 import { TOPIC_ACTIONS } from './steps/topics.ts';
 import { UNDO_ACTIONS } from './steps/undo.ts';
 
@@ -27,7 +32,11 @@ export const ACTIONS: readonly Action[] = [
   ...UNDO_ACTIONS,
   ...EVENT_ACTIONS,
   ...TIME_ACTIONS,
-  ...BAN_ACTIONS,
+  ...STORE_ACTIONS,
+  ...SCHEMA_ACTIONS,
+  ...ACCESS_ACTIONS,
+  ...APP_ACTIONS,
+  ...TOOL_ACTIONS,
   CRASH,
   ...STANDBY_ACTIONS,
 ];
@@ -56,6 +65,9 @@ const WAITS = [WEEK, WEEKS_DOWN];
 
 const pickFrom = <T>(random: SeededRandom, choices: readonly T[]): T => choices[random.below(choices.length)] as T;
 
+const isPossible = ({ needs }: Action, layout: Layout): boolean =>
+  needs === undefined || { cluster: layout.isCluster, accounts: hasAccounts(layout), app: layout.isApp }[needs];
+
 function pickAction(random: SeededRandom, actions: readonly Action[]): Action | undefined {
   let rest = random.next() * actions.reduce((sum, { weight = 1 }) => sum + weight, 0);
   return actions.find(({ weight = 1 }) => {
@@ -83,12 +95,12 @@ function addNeglect(random: SeededRandom, steps: Step[]): void {
   }
 }
 
-export function plan(seed: number, length: number, isCluster: boolean): Step[] {
+export function plan(seed: number, length: number, layout: Layout): Step[] {
   const random = new SeededRandom(seed);
   // Components have more ways to fail than clients.
   const candidates = [...CONSUMERS, ...CONSUMERS.filter(isComponent)];
   const subjects = Array.from({ length: random.between(2, 3) }, () => pickFrom(random, candidates));
-  const possible = ACTIONS.filter((one) => (isCluster || !one.needsCluster) && !STANDBY_ACTIONS.includes(one));
+  const possible = ACTIONS.filter((one) => isPossible(one, layout) && !STANDBY_ACTIONS.includes(one));
   const chosen = possible.filter(({ weight = 1 }) => random.chance(weight > 1 ? 0.7 : 0.4));
   const steps: Step[] = [];
   for (let consumer = pickFrom(random, subjects); steps.length < length; ) {
@@ -107,10 +119,10 @@ export function plan(seed: number, length: number, isCluster: boolean): Step[] {
 }
 
 /** Every third step concerns the standby. The last is a switch, which shows what the standby was worth. */
-export function planWithStandby(seed: number, length: number, isCluster: boolean): Step[] {
+export function planWithStandby(seed: number, length: number, layout: Layout): Step[] {
   const random = new SeededRandom(seed);
   const beside = ACTIONS.filter(
-    (one) => (BESIDE_STANDBY.includes(one.name) || UNDO_ACTIONS.includes(one)) && (isCluster || !one.needsCluster),
+    (one) => (BESIDE_STANDBY.includes(one.name) || UNDO_ACTIONS.includes(one)) && isPossible(one, layout),
   );
   return Array.from({ length }, (_, index) => {
     const consumer = pickFrom(random, CONSUMERS);
@@ -121,8 +133,8 @@ export function planWithStandby(seed: number, length: number, isCluster: boolean
 }
 
 /** Replaces every other step by one whose name matches, and leaves the standby's steps in their places. */
-export function favour(steps: readonly Step[], pattern: RegExp, isCluster: boolean): Step[] {
-  const actions = ACTIONS.filter(({ name, needsCluster }) => pattern.test(name) && (isCluster || !needsCluster));
+export function favour(steps: readonly Step[], pattern: RegExp, layout: Layout): Step[] {
+  const actions = ACTIONS.filter((one) => pattern.test(one.name) && isPossible(one, layout));
   return steps.map((step, index) => {
     if (index % 2 === 1 || STANDBY_ACTIONS.includes(step.action)) return step;
     const random = new SeededRandom(step.seed);

@@ -1,13 +1,23 @@
 /** Runs one sequence of steps on new nodes, then resumes and drains everything, and compares the result with the ledger. */
 import { Application, IDLE_KEY, KEYS } from './application.ts';
+import { awaitArchive, checkArchive, checkNoDuplicates } from './archive.ts';
 import { withOwnClock } from './clock.ts';
-import { ALL_TOPICS, CONSUMERS, type Consumer, consumerNamed, isComponent, isConnector, isQueue } from './consumers.ts';
+import {
+  ALL_TOPICS,
+  CONSUMERS,
+  type Consumer,
+  consumerNamed,
+  hasQueue,
+  isComponent,
+  isConnector,
+} from './consumers.ts';
 import { previewDeletions } from './impact.ts';
-import { type Entry, idIn, isOwed, isUntouched } from './ledger.ts';
+import { describeLayout, type Layout } from './layout.ts';
+import { type Entry, idIn, idsOf, isOwed, isUntouched } from './ledger.ts';
 import { compareActor, hasNoBacklog, settle, statusOf, whileProgressing } from './observe.ts';
 import { Operator, PLAIN } from './operator.ts';
 import { drawOf, type Step } from './plan.ts';
-import type { Layout } from './site.ts';
+import { beginShortage } from './shortage.ts';
 import { createMirror } from './standby.ts';
 import { setRemoved, setSources } from './steps/components.ts';
 import { setStopped, setUnreachable } from './steps/events.ts';
@@ -31,10 +41,7 @@ export interface Result {
 /** How long the test waits without any delivery: for a verdict, between two steps, and for the last stragglers. */
 const PATIENCE_MS = { verdict: 30_000, step: 4_000, grace: 2_000 };
 
-function idsOf(entries: readonly Entry[]): string {
-  const ids = entries.map(({ message }) => `${message.topic} ${message.id}`);
-  return `${ids.length} messages (${ids.slice(0, 5).join(', ')}${ids.length > 5 ? ', …' : ''})`;
-}
+const idsIn = (entries: readonly Entry[]): string => idsOf(entries.map(({ message }) => message));
 
 /** Gives every consumer committed offsets, and some dead letters and delayed messages. */
 async function warmUp(app: Application): Promise<void> {
@@ -65,6 +72,7 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
   const quieten = async (): Promise<boolean> => {
     await app.pauseLoad();
     const late = await settle(app, PATIENCE_MS.step, responsive);
+    for (const { name } of late) transcript.push(`# ${name} has not caught up, and is not waited for again`);
     responsive = responsive.filter((one) => !late.includes(one));
     await Promise.all(late.filter(isComponent).map((one) => checkProgress(app, one)));
     return responsive.length === CONSUMERS.length;
@@ -74,6 +82,8 @@ async function runSteps(app: Application, steps: readonly Step[], transcript: st
     app.startLoad(loaded);
     await Promise.all(step.consumer.sources.flatMap((topic) => [app.send(topic), app.send(topic)]));
     const isSettled = step.manner.mode !== 'busy' && (await quieten());
+    // The step may excuse the messages that are not archived yet, and no others.
+    await Promise.all(step.consumer.sources.map((topic) => checkArchive(app, topic)));
     app.ledger.beginStep();
     const heading = transcript.push(`# step ${step.number}: ${step.action.name}`) - 1;
     const startedAt = performance.now();
@@ -104,13 +114,13 @@ async function resumeEverything(operator: Operator): Promise<void> {
     if (holds.has('removed')) await setRemoved(operator, consumer, false);
     if (holds.has('stopped')) await setStopped(operator, consumer, false);
     if (holds.has('paused'))
-      await (isQueue(consumer) ? setQueuePaused(operator, consumer, false) : operator.setPaused(consumer, false));
+      await (hasQueue(consumer) ? setQueuePaused(operator, consumer, false) : operator.setPaused(consumer, false));
   }
   await app.refreshTopics();
   await app.reconnect();
   const { scheduled } = app.client.admin();
   // It may have been delivered since it was listed.
-  for (const { handle } of await scheduled.list({ topic: 'reminders', limit: 1_000 }))
+  for (const { handle } of await scheduled.list({ topic: 'shop.reminders', limit: 1_000 }))
     await Promise.allSettled([scheduled.reschedule(handle, { delayMs: 1 })]);
 }
 
@@ -162,9 +172,9 @@ async function drain(app: Application, consumer: Consumer, firstFreshId: number,
   await whileProgressing(app, isReplayOnly ? PATIENCE_MS.grace : PATIENCE_MS.verdict / 2, () => owed().length === 0);
   if (await refusesToRun()) return;
   const [missing, unreplayed] = [owed().filter((one) => one.handled === 0), owed().filter((one) => one.handled > 0)];
-  if (missing.length > 0) app.report('missing', name, `it never got ${idsOf(missing)}`);
+  if (missing.length > 0) app.report('missing', name, `it never got ${idsIn(missing)}`);
   if (unreplayed.length > 0)
-    app.report('not replayed', name, `a reset succeeded, but did not replay ${idsOf(unreplayed)}`);
+    app.report('not replayed', name, `a reset succeeded, but did not replay ${idsIn(unreplayed)}`);
   if (!isComponent(consumer)) return;
   const isWell = async () => status().then(({ state, problems }) => state === 'running' && problems.length === 0);
   if (!(await whileProgressing(app, PATIENCE_MS.verdict / 2, isWell)))
@@ -182,7 +192,11 @@ async function finish(app: Application, transcript: string[]): Promise<void> {
   await app.readTables();
   for (const consumer of CONSUMERS) {
     const repeated = app.ledger.entries(consumer, ({ forbiddenRepeats }) => forbiddenRepeats > 0);
-    if (repeated.length > 0) app.report('repeated', consumer.name, `it handled ${idsOf(repeated)} again`);
+    if (repeated.length > 0) app.report('repeated', consumer.name, `it handled ${idsIn(repeated)} again`);
+  }
+  for (const topic of app.site.layout.archived) {
+    await awaitArchive(app, topic);
+    if (app.standby) await checkNoDuplicates(app, app.standby, topic);
   }
 }
 
@@ -191,11 +205,12 @@ export const runScenario = (targets: Targets, layout: Layout, steps: readonly St
 
 async function runOnNewNodes(targets: Targets, layout: Layout, steps: readonly Step[]): Promise<Result> {
   const app = new Application(layout, targets);
-  const transcript: string[] = [];
+  const transcript = [`# ${describeLayout(layout)}`];
   try {
     await app.start();
     await warmUp(app);
     if (layout.hasStandby) await createMirror(new Operator(app, PLAIN, transcript));
+    await beginShortage(new Operator(app, PLAIN, transcript));
     await runSteps(app, steps, transcript);
     await finish(app, transcript);
   } catch (error) {
@@ -208,7 +223,7 @@ async function runOnNewNodes(targets: Targets, layout: Layout, steps: readonly S
     violations: app.violations.filter((one) => faultOf(one) === undefined),
     known: [...new Set(app.violations.flatMap((one) => faultOf(one) ?? []))],
     transcript,
-    summary: `${app.ledger.size} messages, ${app.comparisons} reported numbers`,
+    summary: `${app.ledger.size} messages, ${app.comparisons} reported numbers${layout.isApp ? `, ${app.commandsOfApp} commands of the app` : ''}`,
     log: [...app.site.nodes, ...(app.standby?.nodes ?? [])].map(({ output }) => output).join('\n'),
   };
 }

@@ -48,6 +48,21 @@ function checked<Response extends { readonly errorCode: number }>(what: string, 
   throw new Error(`${what} failed: ${response === null ? 'the connection closed' : `error ${response.errorCode}`}`);
 }
 
+export async function connectWire(address: string, login: ShareOptions['login']): Promise<Wire> {
+  const { host, port } = splitAddress(address);
+  const wire = await Wire.connect(port, host);
+  if (login === undefined) return wire;
+  try {
+    await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
+    const authBytes = Buffer.from(`\0${login.user}\0${login.password}`);
+    checked('SaslAuthenticate', await wire.request(saslAuthenticate, 2, { authBytes }));
+    return wire;
+  } catch (error) {
+    wire.end();
+    throw error;
+  }
+}
+
 export class ShareConsumer {
   readonly #options: ShareOptions;
   readonly #member: { readonly groupId: string; readonly memberId: string };
@@ -116,14 +131,8 @@ export class ShareConsumer {
 
   async #connect(): Promise<Wire> {
     const { brokers, login, group, lockMs } = this.#options;
-    const { host, port } = splitAddress(brokers[this.#connections++ % brokers.length] as string);
-    const wire = await Wire.connect(port, host);
+    const wire = await connectWire(brokers[this.#connections++ % brokers.length] as string, login);
     this.#wire = wire;
-    if (login !== undefined) {
-      await wire.request(saslHandshake, 1, { mechanism: 'PLAIN' });
-      const authBytes = Buffer.from(`\0${login.user}\0${login.password}`);
-      checked('SaslAuthenticate', await wire.request(saslAuthenticate, 2, { authBytes }));
-    }
     if (this.#connections === 1)
       await alter(wire, resources.GROUP, group, ['share.record.lock.duration.ms', operations.SET, String(lockMs)]);
     return wire;

@@ -99,7 +99,7 @@ export async function verifyMirror(operator: Operator): Promise<void> {
 /** The ids of the messages that the site has in its topics, or will deliver to them. */
 async function idsAt(site: Site): Promise<Set<number>> {
   await using client = await connectTo(site);
-  const delayed = await client.admin().scheduled.list({ topic: 'reminders', limit: 1_000 });
+  const delayed = await client.admin().scheduled.list({ topic: 'shop.reminders', limit: 1_000 });
   const texts = delayed.map(({ value }) => Buffer.from(value ?? '').toString());
   for (const topic of ALL_TOPICS)
     for await (const { value } of client.find({ topic, since: 0 })) texts.push(`${value}`);

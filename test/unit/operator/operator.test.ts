@@ -6,6 +6,7 @@ import { fullCommandTree } from '../../../bin/tools/pages/commands.ts';
 import { advanceClock, DAY_MS, withOwnClock } from '../../support/operator/clock.ts';
 import { consumerNamed } from '../../support/operator/consumers.ts';
 import { EXEMPT, READ_ONLY } from '../../support/operator/coverage.ts';
+import { layoutOf } from '../../support/operator/layout.ts';
 import { isOwed, Ledger } from '../../support/operator/ledger.ts';
 import { ACTIONS, plan, planWithStandby } from '../../support/operator/plan.ts';
 import { adminRoutes } from '../../support/operator/routes.ts';
@@ -38,10 +39,11 @@ test('every command and route is a step, is read-only, or is exempt with a reaso
 });
 
 test('a seed always draws the same steps, and 200 seeds draw every action', (t) => {
-  t.deepEqual(plan(7, 20, true), plan(7, 20, true));
+  const cluster = (seed: number) => layoutOf(seed, { isCluster: true, shards: 1 });
+  t.deepEqual(plan(7, 20, cluster(7)), plan(7, 20, cluster(7)));
   const drawn = new Set(
     Array.from({ length: 200 }, (_, seed) =>
-      [...plan(seed, 20, true), ...planWithStandby(seed, 9, true)].map(({ action }) => action),
+      [...plan(seed, 20, cluster(seed)), ...planWithStandby(seed, 9, cluster(seed))].map(({ action }) => action),
     ).flat(),
   );
   t.deepEqual(
@@ -52,7 +54,7 @@ test('a seed always draws the same steps, and 200 seeds draw every action', (t) 
 
 test('the ledger forbids a repeat of a committed message, unless a step has permitted it', (t) => {
   const [ledger, uplink, db] = [new Ledger(), consumerNamed('uplink'), consumerNamed('db')];
-  const { id } = Object.assign(ledger.open('orders', 'key'), { isAcknowledged: true });
+  const { id } = Object.assign(ledger.open('shop.orders', 'key'), { isAcknowledged: true });
   const forbidden = () => [uplink, db].map((consumer) => ledger.entry(consumer, id)?.forbiddenRepeats);
   const handle = () => [uplink, db].map((consumer) => ledger.handle(consumer, id));
   const commit = () => Object.assign(ledger.entry(uplink, id) ?? {}, { isCommitted: true });
@@ -62,7 +64,7 @@ test('the ledger forbids a repeat of a committed message, unless a step has perm
   commit();
   ledger.beginStep();
   ledger.permitRepeat(uplink);
-  ledger.demandReplay(uplink, 'orders');
+  ledger.demandReplay(uplink, 'shop.orders');
   t.is(ledger.entries(uplink, isOwed).length, 1);
   handle();
   t.is(ledger.entries(uplink, isOwed).length, 0);
@@ -72,9 +74,9 @@ test('the ledger forbids a repeat of a committed message, unless a step has perm
 });
 
 test('the ledger notices when an ordered queue passes over a message that it still owes', (t) => {
-  const [ledger, postings] = [new Ledger(), consumerNamed('postings')];
-  const first = Object.assign(ledger.open('transfers', 'key'), { isAcknowledged: true });
-  const second = ledger.open('transfers', 'key', first);
+  const [ledger, postings] = [new Ledger(), consumerNamed('shop.postings')];
+  const first = Object.assign(ledger.open('shop.transfers', 'key'), { isAcknowledged: true });
+  const second = ledger.open('shop.transfers', 'key', first);
   t.is(ledger.overtakenBy(postings, second.id), first);
   ledger.handle(postings, first.id);
   t.is(ledger.overtakenBy(postings, second.id), undefined);

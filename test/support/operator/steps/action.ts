@@ -19,7 +19,8 @@ export interface Action {
   readonly covers: readonly string[];
   /** Default: 1. */
   readonly weight?: number;
-  readonly needsCluster?: boolean;
+  /** Default: it is possible in every layout. */
+  readonly needs?: 'cluster' | 'accounts' | 'app';
   /** It begins or ends a condition that lasts, such as a pause. Time often passes after it. */
   readonly isLasting?: boolean;
   /** Default: every consumer. */

@@ -70,7 +70,7 @@ export const CONNECTOR_ACTIONS: readonly Action[] = [
         const partitions = (app.topics.get(source) ?? 0) + 1;
         const cli = `topic alter ${source} --partitions ${partitions}`;
         // kafkajs looks for new partitions only every five minutes.
-        if (await operator.plainly.run({ cli })) await app.stopClient(consumerNamed('billing'));
+        if (await operator.plainly.run({ cli })) await app.stopClient(consumerNamed('shop.billing'));
       }
       await sendToAll();
       await settle(app, 2_000, [consumer]);

@@ -40,7 +40,7 @@ export async function restartNode(operator: Operator, node: TestNode, isKilled: 
   const { app } = operator;
   operator.note(`${isKilled ? 'kill' : 'stop'} node ${app.site.nodes.indexOf(node) + 1}, and start it again`);
   // kafkajs takes many seconds to find its way back into its group.
-  await app.stopClient(consumerNamed('billing'));
+  await app.stopClient(consumerNamed('shop.billing'));
   await (isKilled ? node.kill() : node.stop());
   await node.startAgain();
   await untilInSync(node);
@@ -92,7 +92,7 @@ export const EVENT_ACTIONS: readonly Action[] = [
       const node = pick(...app.site.nodes) as TestNode;
       const frozenMs = app.site.layout.isCluster ? FAILURE_TIMEOUT_MS + 4_000 : 2_000;
       operator.note(`node ${app.site.nodes.indexOf(node) + 1} freezes for ${frozenMs / 1_000} s`);
-      await app.stopClient(consumerNamed('billing'));
+      await app.stopClient(consumerNamed('shop.billing'));
       await app.send(source);
       process.kill(node.pid, 'SIGSTOP');
       await sleep(frozenMs);
@@ -105,7 +105,7 @@ export const EVENT_ACTIONS: readonly Action[] = [
     name: 'move partitions',
     covers: ['partition transfer', 'partition move', 'PUT /topics/{}/partitions/{}/replicas'],
     weight: 3,
-    needsCluster: true,
+    needs: 'cluster',
     async run(operator, { topic, pick }) {
       const [partition, replicas] = [pick(0, 1), pick([1, 2, 3], [2, 3, 1], [3, 1, 2])];
       await operator.run(
@@ -120,10 +120,33 @@ export const EVENT_ACTIONS: readonly Action[] = [
     },
   },
   {
+    name: 'drain a node for a moment',
+    covers: [
+      'node drain',
+      'POST /cluster/nodes/{}/drain',
+      'cluster throttle',
+      'PUT /cluster/throttle',
+      'DELETE /cluster/throttle',
+    ],
+    needs: 'cluster',
+    async run(operator, { source, pick }) {
+      const node = pick(1, 2, 3);
+      const path = `/cluster/nodes/${node}/drain`;
+      await operator.run({
+        cli: 'cluster throttle 1000000',
+        api: ['PUT', '/cluster/throttle', { bytesPerSecond: 1_000_000 }],
+      });
+      await operator.run({ cli: `node drain ${node} --no-wait`, api: ['POST', path, {}] });
+      for (const key of KEYS) await operator.app.send(source, key);
+      await operator.run({ cli: `node drain ${node} --cancel --no-wait`, api: ['POST', path, { cancel: true }] });
+      await operator.run({ cli: 'cluster throttle off', api: ['DELETE', '/cluster/throttle'] });
+    },
+  },
+  {
     name: 'rebalance the cluster',
     covers: ['cluster rebalance', 'POST /cluster/rebalance'],
     weight: 0.5,
-    needsCluster: true,
+    needs: 'cluster',
     run: (operator) => operator.run({ cli: 'cluster rebalance --no-wait', api: ['POST', '/cluster/rebalance', {}] }),
   },
 ];

@@ -1,5 +1,5 @@
 /** Steps on consumer groups, including those of plugins and connectors. */
-import { groupDeletion, groupReset } from '../commands.ts';
+import { edgeOffsets, groupDeletion, groupReset } from '../commands.ts';
 import type { Consumer } from '../consumers.ts';
 import { ALL, inTopic } from '../ledger.ts';
 import type { Operator } from '../operator.ts';
@@ -30,6 +30,19 @@ export const GROUP_ACTIONS: readonly Action[] = [
       else if (to === 'end') operator.mayDrop(consumer);
       else if (topic === source) operator.replays(consumer, topic);
       else operator.mayRepeat(consumer, ALL, REPEATS_IN_TRANSIT);
+    },
+  },
+  {
+    name: "commit a topic's end over HTTP",
+    covers: ['POST /groups/{}/commit'],
+    weight: 0.5,
+    fits: hasGroup,
+    async run(operator, { consumer, source: topic }) {
+      await operator.app.stopClient(consumer);
+      const ends = await edgeOffsets(operator.app, topic, 'end');
+      const cursor = ends.map(({ partition, offset }) => `${partition}:${offset}`).join();
+      if (await operator.run({ api: ['POST', `/groups/${consumer.group}/commit`, { topic, cursor }] }))
+        operator.mayDrop(consumer, inTopic(topic));
     },
   },
   {

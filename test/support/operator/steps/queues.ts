@@ -1,15 +1,15 @@
-/** Steps on queues, jobs, dead letters, delayed messages, MQTT sessions and AMQP queues. */
+/** Steps on queues, share groups, jobs, dead letters, delayed messages, MQTT sessions and AMQP queues. */
 import { parseHandle, type ScheduleHandle } from '../../../../src/model/queues/schedule.ts';
 import {
   amqpRemoval,
+  consumerDeletion,
+  consumerReset,
   deadLetterDiscard,
   queueCleaning,
-  queueDeletion,
   queuePurge,
-  queueReset,
   topicOf,
 } from '../commands.ts';
-import { type Consumer, isQueue } from '../consumers.ts';
+import { type Consumer, hasQueue, isQueue } from '../consumers.ts';
 import { idIn, type Selection } from '../ledger.ts';
 import type { Forms, Operator } from '../operator.ts';
 import type { Action } from './action.ts';
@@ -47,11 +47,12 @@ export async function redrive(operator: Operator, consumer: Consumer): Promise<v
 
 export function queueDeleted(operator: Operator, consumer: Consumer): void {
   operator.drops(consumer);
-  // The application declares the queue again, which then starts at the beginning of its topics.
-  operator.mayRepeat(consumer);
-  operator.mayRepeat(consumer, isSpecial, 2);
   operator.setHold(consumer, 'paused', false);
   operator.app.conditionOf(consumer).isDetached = true;
+  // The application declares the queue again, which then starts at the beginning of its topics, unlike a share group.
+  if (consumer.kind === 'share') return;
+  operator.mayRepeat(consumer);
+  operator.mayRepeat(consumer, isSpecial, 2);
 }
 
 export const QUEUE_ACTIONS: readonly Action[] = [
@@ -60,7 +61,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     isLasting: true,
     covers: ['queue pause', 'queue resume', 'PATCH /queues/{}'],
     weight: 2,
-    fits: isQueue,
+    fits: hasQueue,
     run: (operator, { consumer }) =>
       setQueuePaused(operator, consumer, !operator.app.conditionOf(consumer).holds.has('paused')),
   },
@@ -80,7 +81,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
   {
     name: 'purge a queue',
     covers: ['queue purge', 'POST /queues/{}/purge'],
-    fits: isQueue,
+    fits: hasQueue,
     async run(operator, { consumer }) {
       if (await operator.run(queuePurge(consumer.name))) operator.drops(consumer);
     },
@@ -89,10 +90,11 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     name: 'reset a queue',
     covers: ['queue reset', 'POST /queues/{}/reset'],
     weight: 2,
-    fits: isQueue,
+    fits: hasQueue,
     async run(operator, { consumer, source: topic, pick }) {
       const to = pick('begin', 'begin', 'end');
-      const isDone = await operator.run(queueReset(consumer.name, topic, to));
+      if (consumer.kind === 'share' && pick(true, true, false)) await operator.app.stopClient(consumer);
+      const isDone = await operator.run(await consumerReset(operator.app, consumer, topic, to));
       if (isDone && to === 'end') operator.drops(consumer);
       else if (isDone) operator.replays(consumer, topic);
     },
@@ -100,15 +102,16 @@ export const QUEUE_ACTIONS: readonly Action[] = [
   {
     name: 'delete a queue',
     covers: ['queue delete', 'DELETE /queues/{}'],
-    fits: isQueue,
-    async run(operator, { consumer }) {
-      if (await operator.run(queueDeletion(consumer.name))) queueDeleted(operator, consumer);
+    fits: hasQueue,
+    async run(operator, { consumer, pick }) {
+      if (consumer.kind === 'share' && pick(true, true, false)) await operator.app.stopClient(consumer);
+      if (await operator.run(consumerDeletion(consumer, pick('group', 'offsets')))) queueDeleted(operator, consumer);
     },
   },
   {
     name: 'clean a queue',
     covers: ['queue clean', 'POST /queues/{}/clean'],
-    fits: isQueue,
+    fits: hasQueue,
     async run(operator, { consumer, pick }) {
       const state = pick('waiting', 'failed', 'completed');
       const isDone = await operator.run(queueCleaning(consumer.name, state));
@@ -120,7 +123,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     name: "change one of a queue's messages",
     covers: VERBS.flatMap((verb) => [`queue ${verb}`, `POST /queues/{}/message/${verb}`]),
     weight: 2,
-    fits: isQueue,
+    fits: hasQueue,
     async run(operator, { consumer, pick }) {
       const [{ name }, verb, state] = [consumer, pick(...VERBS), pick('waiting', 'failed')];
       const { json } = await operator.app.site.cli([
@@ -166,6 +169,20 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     run: (operator, { consumer }) => redrive(operator, consumer),
   },
   {
+    name: 'resend a dead letter with another header',
+    covers: ['POST /dead-letters/{}/resend'],
+    fits: hasDeadLetters,
+    async run(operator, { consumer }) {
+      const name = consumer.deadLetters as string;
+      const { deadLetters } = operator.app.client.admin();
+      // If the consumer still fails on the message, it becomes a dead letter again.
+      for (const { id } of await deadLetters.list(name, { limit: 1 }).catch(() => []))
+        await operator.run({
+          api: ['POST', `/dead-letters/${name}/resend`, { id, headers: [{ key: 'corrected', value: 'yes' }] }],
+        });
+    },
+  },
+  {
     name: 'discard dead letters',
     covers: ['dlq delete', 'POST /dead-letters/{}/discard'],
     fits: hasDeadLetters,
@@ -177,10 +194,10 @@ export const QUEUE_ACTIONS: readonly Action[] = [
     name: 'cancel or reschedule a delayed message',
     covers: ['scheduled cancel', 'scheduled reschedule', 'DELETE /scheduled/{}', 'PATCH /scheduled/{}'],
     weight: 3,
-    fits: ({ sources }) => sources.includes('reminders'),
+    fits: ({ sources }) => sources.includes('shop.reminders'),
     async run(operator, { consumer, pick }) {
       const { scheduled } = operator.app.client.admin();
-      const last = (await scheduled.list({ topic: 'reminders' }).catch(() => [])).at(-1);
+      const last = (await scheduled.list({ topic: 'shop.reminders' }).catch(() => [])).at(-1);
       if (last === undefined) return;
       const path = `/scheduled/${last.handle}`;
       const cancellation: Forms = {

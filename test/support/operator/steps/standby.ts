@@ -35,7 +35,15 @@ export const BESIDE_STANDBY: readonly string[] = [
 ];
 
 /** Topics that the consumers read or write, in which an open transaction holds back the copy. */
-const LAGGING = ['effects', 'orders', 'payments', 'reminders', 'events', 'shipping.dlq', 'plugin.connector-hook.dlq'];
+const LAGGING = [
+  'effects',
+  'shop.orders',
+  'payments',
+  'shop.reminders',
+  'events',
+  'shop.shipping.dlq',
+  'plugin.connector-hook.dlq',
+];
 /** Longer than two rounds of a mirror. */
 const ROUNDS_MS = 5_000;
 const STRAYS = 100;
@@ -46,7 +54,7 @@ type Return = 'intact' | 'empty' | 'from a backup' | 'from a snapshot';
 const backupsOf = (site: Site): string => join(site.folder, 'backups');
 
 /** kafkajs cannot be stopped without its broker, and would rejoin its group when the site is back. */
-const stopKafkaClient = ({ app }: Operator) => app.stopClient(consumerNamed('billing'));
+const stopKafkaClient = ({ app }: Operator) => app.stopClient(consumerNamed('shop.billing'));
 
 async function lose(operator: Operator, site: Site): Promise<void> {
   operator.note(`site ${site.name} is lost`);
@@ -92,14 +100,14 @@ async function writeStrays(operator: Operator, site: Site): Promise<void> {
   // They stay if the application has to return to this site.
   operator.app.ledger.strangers += STRAYS + 1;
   await using client = await connectTo(site);
-  for (const topic of ['orders', 'payments', 'reminders']) {
+  for (const topic of ['shop.orders', 'payments', 'shop.reminders']) {
     if (!(await client.admin().listTopics()).some(({ name }) => name === topic))
       await client.admin().createTopic(topic);
     await client
       .producer()
       .sendBatch(Array.from({ length: STRAYS }, (_, index) => ({ topic, key: `stray-${index % 4}`, value: '{}' })));
   }
-  await client.schedule({ topic: 'reminders', value: '{}' }, { delayMs: '1d' });
+  await client.schedule({ topic: 'shop.reminders', value: '{}' }, { delayMs: '1d' });
 }
 
 async function openTransaction(operator: Operator, topic: string): Promise<void> {

@@ -102,7 +102,8 @@ async function hurryRetention({ site, client, topics }: Application): Promise<vo
   await sleep(RETENTION_ROUND_MS);
 }
 
-const listDelayed = ({ client }: Application) => client.admin().scheduled.list({ topic: 'reminders', limit: 1_000 });
+const listDelayed = ({ client }: Application) =>
+  client.admin().scheduled.list({ topic: 'shop.reminders', limit: 1_000 });
 
 /** The broker counts a jump of the clock as elapsed time only if all nodes are down meanwhile. */
 async function stayDown(operator: Operator, days: number): Promise<void> {
@@ -139,7 +140,7 @@ async function passWeeks(operator: Operator, { consumer, pick }: Draw): Promise<
   );
   const ends = await endsOf(
     app,
-    topics.filter((topic) => topic !== 'reminders'),
+    topics.filter((topic) => topic !== 'shop.reminders'),
   );
   // A daily message gets one tick for the last day, and one for all earlier ones.
   app.ledger.strangers += 2 * (await app.client.admin().repeats.list()).length;
@@ -152,7 +153,7 @@ async function passWeeks(operator: Operator, { consumer, pick }: Draw): Promise<
   await checkRetention(app, ends, () => hurryRetention(app));
   await sendToAll();
   await whileProgressing(app, DELETION_MS_MAX, async () => {
-    const waiting = topics.includes('reminders') ? await listDelayed(app) : [];
+    const waiting = topics.includes('shop.reminders') ? await listDelayed(app) : [];
     return waiting.every(({ deliverAt }) => deliverAt > Date.now() + DAY_MS / 2);
   });
   await hurryRetention(app);

@@ -22,6 +22,7 @@ import {
   retentionWaitsFor,
   TOPICS,
 } from '../consumers.ts';
+import { settingsOf } from '../layout.ts';
 import { inTopic, type Selection, type Sent } from '../ledger.ts';
 import type { Operator } from '../operator.ts';
 import type { Action } from './action.ts';
@@ -53,6 +54,7 @@ function tamperedWith(operator: Operator, topic: string): void {
 export function recordsDeleted(operator: Operator, topic: string): void {
   if (topic in TOPICS) operator.empties(topic);
   operator.app.ledger.forget(topic);
+  operator.app.ledger.excuseArchiving(operator.app.ledger.messagesOf(topic));
   for (const reader of readersOf(topic)) operator.mayDrop(reader, inTopic(topic));
   tamperedWith(operator, topic);
 }
@@ -119,11 +121,13 @@ export function topicDeleted(operator: Operator, topic: string): void {
   if (owner && isQueue(owner)) operator.app.conditionOf(owner).isDetached = true;
 }
 
-export const createTopic = (operator: Operator, name: string) =>
-  operator.run({
-    cli: ['topic', 'create', name, '--partitions', String(PARTITIONS), ...setFlags(TOPICS[name] ?? {})],
-    api: ['POST', '/topics', { name, partitions: PARTITIONS, settings: TOPICS[name] ?? {} }],
+export function createTopic(operator: Operator, name: string): Promise<boolean> {
+  const settings = settingsOf(operator.app.site.layout, name);
+  return operator.run({
+    cli: ['topic', 'create', name, '--partitions', String(PARTITIONS), ...setFlags(settings)],
+    api: ['POST', '/topics', { name, partitions: PARTITIONS, settings }],
   });
+}
 
 const backupsOf = (operator: Operator): string => join(operator.app.site.folder, 'backups');
 const backUp = (operator: Operator) => operator.run({ cli: ['backup', 'create', '--to', backupsOf(operator)] });
@@ -163,7 +167,7 @@ async function deleteAndRestore(operator: Operator, topic: string, isRecreated: 
     if (reader.kind === 'mqtt' || reader.kind === 'amqp')
       operator.mayDrop(reader, ({ message }) => message.topic === topic && message.id < deletedAt);
     // kafkajs leaves its group when its topic is deleted.
-    if (reader.name === 'billing') await app.stopClient(reader);
+    if (reader.name === 'shop.billing') await app.stopClient(reader);
   }
 }
 
@@ -240,7 +244,7 @@ export const TOPIC_ACTIONS: readonly Action[] = [
       await app.restartProducer();
       await sendInOrder(operator, topic, lastByKey);
       // kafkajs looks for new partitions only every five minutes.
-      if (topic === 'orders') await app.stopClient(consumerNamed('billing'));
+      if (topic === 'shop.orders') await app.stopClient(consumerNamed('shop.billing'));
       // The manual offers more partitions for a store to an operator who accepts its loss.
       const owner = ownerOf(topic);
       if (owner?.kind === 'plugin') Object.assign(app.conditionOf(owner), { mayLoseState: true, mayRefuseToRun: true });

@@ -5,6 +5,9 @@ import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
 import {
   amqpRemoval,
+  archiveDeletion,
+  consumerDeletion,
+  consumerReset,
   DEFAULT_RETENTION,
   deadLetterDiscard,
   groupDeletion,
@@ -15,15 +18,17 @@ import {
   queueReset,
   recordsDeletion,
   SHORT_DEFAULT_RETENTION,
+  shortArchiveRetention,
   shortRetention,
   topicDeletion,
   topicEmptying,
   undoChange,
 } from '../commands.ts';
-import { ALL_TOPICS, type Consumer, isComponent, isQueue, readersOf } from '../consumers.ts';
+import { ALL_TOPICS, type Consumer, hasQueue, isComponent, readersOf } from '../consumers.ts';
 import { impactIn } from '../impact.ts';
 import { inTopic } from '../ledger.ts';
 import { type Forms, nameOf, type Operator } from '../operator.ts';
+import { limitDisk } from '../shortage.ts';
 import type { Response } from '../site.ts';
 import type { Action, Draw } from './action.ts';
 import { restartNode } from './events.ts';
@@ -34,7 +39,7 @@ import { createTopic, holdsRecords, recordsDeleted, retentionApplied, topicDelet
 interface Mistake {
   readonly forms: Forms;
   /** What the application does while the mistake is in force. */
-  meanwhile?(): Promise<unknown>;
+  meanwhile?(maker: Operator): Promise<unknown>;
   /** Enters the allowances of a mistake that has become final. */
   final(): unknown;
 }
@@ -58,6 +63,7 @@ async function fillDisk(operator: Operator): Promise<void> {
   const hasRoom = (node: TestNode) => fetch(`http://127.0.0.1:${node.adminPort}/health/in-sync`).then(({ ok }) => ok);
   await sleep(FULL_DISK_MS);
   await until('room', async () => (await Promise.all(operator.app.site.nodes.map(hasRoom))).every(Boolean));
+  if (operator.app.site.layout.shortage === 'disk') await limitDisk(operator);
 }
 
 /**
@@ -88,7 +94,7 @@ function showsLoss(preview: Response): boolean {
 }
 
 /** Returns the impact of the undo, if there was one. */
-async function makeAndUndo(operator: Operator, { pick }: Draw, mistake: Mistake): Promise<Impact | undefined> {
+export async function makeAndUndo(operator: Operator, { pick }: Draw, mistake: Mistake): Promise<Impact | undefined> {
   const { app } = operator;
   const { hasStandby } = app.site.layout;
   const before = await idsOf(operator);
@@ -98,11 +104,14 @@ async function makeAndUndo(operator: Operator, { pick }: Draw, mistake: Mistake)
   const [id] = (await idsOf(operator)).filter((one) => !before.includes(one));
   const impact = impactIn(maker.response);
   const offered = impact?.undo?.id;
-  if (id === undefined && maker.response.status === 'done' && showsLoss(impact ? maker.response : preview))
+  if (maker.wasFinal) {
+    if (preview.status === 'done')
+      app.report('wrong impact', nameOf(mistake.forms), 'its dry run did not say that it has no undo');
+  } else if (id === undefined && maker.response.status === 'done' && showsLoss(impact ? maker.response : preview))
     app.report('missing', nameOf(mistake.forms), 'it has dropped messages, and kept nothing to undo that');
   else if (impact !== undefined && (offered !== undefined || lossIn(impact) > 0) && offered !== id)
     app.report('wrong impact', nameOf(mistake.forms), `it offers the undo ${offered}, and the list has ${id}`);
-  await mistake.meanwhile?.();
+  await mistake.meanwhile?.(maker);
   await sleep(hasStandby ? FOLLOW_MS.standby : FOLLOW_MS.alone);
   // A final deletion would have to be made at both sites.
   const event = pick('none', 'none', 'crash', 'crash', 'restart', ...(hasStandby ? [] : ['full disk', 'forget']));
@@ -115,7 +124,8 @@ async function makeAndUndo(operator: Operator, { pick }: Draw, mistake: Mistake)
     app.report('missing', `undo ${id}`, 'its entry was given up without a reason');
   if (!isKept) return void (await mistake.final());
   const undoer = operator.hastily;
-  await undoer.run(undoChange('apply', id));
+  // The user who was offered the undo must be able to apply it.
+  await undoer.run({ ...undoChange('apply', id), login: maker.login });
   const { status, text } = undoer.response;
   if (status === 'refused') app.report('failed', `undo apply ${id}`, text);
   if ((await idsOf(operator)).includes(id)) app.report('failed', `undo apply ${id}`, 'its entry is still listed');
@@ -133,17 +143,18 @@ async function whileIdle(operator: Operator, consumer: Consumer, work: () => Pro
 }
 
 /** Gives a stopped consumer something to lose. */
-async function leaveBacklog({ app }: Operator, consumer: Consumer, source: string): Promise<void> {
+export async function leaveBacklog({ app }: Operator, consumer: Consumer, source: string): Promise<void> {
   await app.pauseLoad();
   await app.stopClient(consumer);
   for (const key of [undefined, ...KEYS]) await app.send(source, key);
 }
 
 /** Returns whether the setting was changed. An AMQP queue gets it from a policy. */
-function setProtected({ plainly }: Operator, { kind, name }: Consumer, topic: string, isOn: boolean): Promise<boolean> {
+function setProtected({ plainly }: Operator, consumer: Consumer, topic: string, isOn: boolean): Promise<boolean> {
+  const { kind, name } = consumer;
   const policy = { pattern: `^${name}$`, definition: { protected: isOn } };
   if (kind === 'amqp') return plainly.run({ rabbitmq: ['PUT', '/policies/%2F/guard', policy] });
-  const subject = kind === 'queue' || kind === 'jobs' ? `queue alter ${name}` : `topic alter ${topic}`;
+  const subject = hasQueue(consumer) ? `queue alter ${name}` : `topic alter ${topic}`;
   return plainly.run({ cli: `${subject} --set protected=${isOn}` });
 }
 
@@ -152,8 +163,10 @@ function forbiddenCommands({ app }: Operator, { kind, name }: Consumer, topic: s
   const ofTopic = [topicDeletion(topic), recordsDeletion(app, topic)];
   if (kind === 'amqp') return [...ofTopic, amqpRemoval('purge', name), amqpRemoval('deleteQueue', name)];
   const ofQueue = [...ofTopic, queuePurge(name), queueDeletion(name), queueCleaning(name, 'waiting')];
-  if (kind === 'queue') return [...ofQueue, queueReset(name, topic, 'end')];
-  return kind === 'jobs' ? ofQueue : [...ofTopic, shortRetention(topic)];
+  if (kind === 'queue' || kind === 'share') return [...ofQueue, queueReset(name, topic, 'end')];
+  const hasArchive = app.ledger.messagesOf(topic).some(({ archiving }) => archiving === 'done');
+  const ofArchive = hasArchive ? [archiveDeletion(topic), shortArchiveRetention(topic)] : [];
+  return kind === 'jobs' ? ofQueue : [...ofTopic, shortRetention(topic), ...ofArchive];
 }
 
 export const UNDO_ACTIONS: readonly Action[] = [
@@ -171,7 +184,7 @@ export const UNDO_ACTIONS: readonly Action[] = [
         forms: topicDeletion(topic),
         async meanwhile() {
           // kafkajs leaves its group when its topic is deleted.
-          for (const reader of readersOf(topic)) if (reader.name === 'billing') await app.stopClient(reader);
+          for (const reader of readersOf(topic)) if (reader.name === 'shop.billing') await app.stopClient(reader);
           if (!isTaken || !(await createTopic(operator.plainly, topic))) return;
           for (const key of KEYS) await app.send(topic, key);
         },
@@ -221,7 +234,7 @@ export const UNDO_ACTIONS: readonly Action[] = [
     name: 'empty or delete a queue and undo that',
     covers: [],
     weight: 4,
-    fits: (consumer) => isQueue(consumer) || consumer.kind === 'amqp',
+    fits: (consumer) => hasQueue(consumer) || consumer.kind === 'amqp',
     async run(operator, draw) {
       const { consumer, source, pick } = draw;
       const { name } = consumer;
@@ -234,15 +247,18 @@ export const UNDO_ACTIONS: readonly Action[] = [
           final: () => Object.assign(operator.app.conditionOf(consumer), { isDetached: true }),
         },
       ];
+      await leaveBacklog(operator, consumer, source);
       const ofQueue: Mistake[] = [
         { forms: queuePurge(name), meanwhile, final: drops },
-        { forms: queueDeletion(name), final: () => queueDeleted(operator.plainly, consumer) },
+        {
+          forms: consumerDeletion(consumer, pick('group', 'offsets')),
+          final: () => queueDeleted(operator.plainly, consumer),
+        },
         { forms: queueCleaning(name, 'waiting'), meanwhile, final: drops },
         { forms: queueCleaning(name, 'failed'), meanwhile, final: drops },
-        { forms: queueReset(name, source, 'end'), final: drops },
+        { forms: await consumerReset(operator.app, consumer, source, 'end'), final: drops },
       ];
-      await leaveBacklog(operator, consumer, source);
-      await makeAndUndo(operator, draw, pick(...(isQueue(consumer) ? ofQueue : ofAmqp)));
+      await makeAndUndo(operator, draw, pick(...(hasQueue(consumer) ? ofQueue : ofAmqp)));
     },
   },
   {
