@@ -12,11 +12,10 @@ import { HEAP_KINDS, type HeapAccount, type HeapKind } from '../src/model/budget
 import { FIRST_USER_PARTITION, id } from '../src/model/ids.ts';
 import { nodesOf } from '../src/model/metadata/cluster.ts';
 import { type HeapRoom, metadataBytes } from '../src/model/metadata/heap-size.ts';
-import { undoEntries } from '../src/model/operations/undo.ts';
 import type { StorageInit } from './journal/contract.ts';
 import { type Continuation, resume } from './messaging/continuation.ts';
 import type { RequestServices } from './requests/request-context.ts';
-import { undoKeeperAddress } from './undo-keeper.ts';
+import { undoKeeperAddress } from './undo-keeper/contract.ts';
 
 export interface HeapKeeperInit extends Pick<StorageInit, 'metadata' | 'partitionMemory' | 'producers'> {
   readonly heap: HeapAccount;
@@ -76,8 +75,7 @@ class HeapKeeper implements Actor<Inbox> {
     producers.shrink();
     if (this.#init.requests.security.enabled) heap.keepHeadroom();
     for (const kind of HEAP_KINDS) this.#warn(kind);
-    if (heap.isNearlyFull && undoEntries(this.#init.metadata.documents).size > 0)
-      context.send(undoKeeperAddress(context.node), { type: 'short', of: 'memory' });
+    if (heap.isNearlyFull) context.send(undoKeeperAddress(context.node), { type: 'short', of: 'memory' });
     context.gauge('heap_stored_bytes', heap.storedBytes);
     const room = {
       replicasMax: partitionMemory.replicasMax,

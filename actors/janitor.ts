@@ -5,6 +5,7 @@
  * Lives on: every shard. View: the directories of its shard's partitions, and the disk.
  */
 import type { Actor, Address, Context, Down, Drain } from '../runtime/actor.ts';
+import type { Refused } from '../runtime/ask.ts';
 import type { DiskEntry, DiskError, DiskSpace } from '../runtime/ports.ts';
 import { PARTITIONS_FOLDER, parsePartitionName, RESERVE_PATH } from '../src/core/log/format/paths.ts';
 import { FreeSpace } from '../src/core/log/free-space.ts';
@@ -16,7 +17,7 @@ import type { StorageInit } from './journal/contract.ts';
 import { type Continuation, IGNORE_RESULT, resume, sendOrRetry } from './messaging/continuation.ts';
 import { type PartitionResponse, partitionAddress, type Reclaim } from './partition/contract.ts';
 import { shardStatusAddress } from './shard-status.ts';
-import { holdsFiles, undoKeeperAddress } from './undo-keeper.ts';
+import { type Room, type RoomQuery, undoKeeperAddress } from './undo-keeper/contract.ts';
 
 type Inbox = PartitionResponse | Down | Drain | Continuation;
 
@@ -69,6 +70,8 @@ class Janitor implements Actor<Inbox> {
   #lastFreeBytes = 0;
   /** The free space once all that is kept for undo has been deleted, and how long that may take. */
   #expected = { freeBytes: 0, until: 0 };
+  /** The undo keeper has found that giving up entries does not end the present shortage. */
+  #isExhausted = false;
   /** Partitions remaining in this round; the first is being scrubbed. */
   #round: PartitionId[] = [];
   /** Running partitions that have yet to be asked to free space. */
@@ -146,14 +149,21 @@ class Janitor implements Actor<Inbox> {
     const context = this.#context;
     const growth = Math.max(0, this.#lastFreeBytes - freeBytes);
     this.#lastFreeBytes = freeBytes;
-    const kept = [...undoEntries(this.#init.metadata.documents).values()].filter(holdsFiles);
     const missingBytes = wantedBytes + Math.min(wantedBytes, 2 * growth) - freeBytes;
-    if (kept.length > 0 && missingBytes > 0) {
-      if (context.shard === 0)
-        context.send(undoKeeperAddress(context.node), { type: 'short', of: 'disk space', missingBytes });
+    this.#space.roomBytes = -missingBytes;
+    if (missingBytes > 0) {
+      const keeper = undoKeeperAddress(context.node);
+      if (context.shard === 0) context.send(keeper, { type: 'short', of: 'disk space', missingBytes });
+      const kept = [...undoEntries(this.#init.metadata.documents).values()].filter((entry) => !entry.isApplying);
       const keptBytes = kept.reduce((sum, entry) => sum + entry.bytes, 0);
-      this.#expected = { freeBytes: freeBytes + keptBytes, until: context.monotonic() + RELEASE_MS_MAX };
-    }
+      if (keptBytes > 0 && !this.#isExhausted)
+        this.#expected = { freeBytes: freeBytes + keptBytes, until: context.monotonic() + RELEASE_MS_MAX };
+      const note = (room: Room | Refused): void => {
+        this.#isExhausted = room.type === 'refused' || room.exhausted.includes('disk space');
+      };
+      if (keptBytes > 0)
+        context.ask<RoomQuery, Room>(keeper, { type: 'undoRoomQuery' }, note, context.monotonic() + SPACE_MS);
+    } else this.#isExhausted = false;
     const isExpected = context.monotonic() < this.#expected.until && freeBytes >= OVERDRAWN_BYTES_MIN;
     return isExpected ? Math.max(0, this.#expected.freeBytes - freeBytes) : 0;
   }

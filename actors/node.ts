@@ -27,7 +27,6 @@ import { makeShareSessions } from './share-sessions/share-sessions.ts';
 import { makeStarter } from './starter.ts';
 import type { TransactionsInit } from './transactions/contract.ts';
 import { makeTransactions } from './transactions/transactions.ts';
-import { makeUndoKeeper } from './undo-keeper.ts';
 
 /** Passed to every actor that starts with the node or on demand. */
 export type NodeInit = CatalogInit &
@@ -83,7 +82,8 @@ export type LazyKinds<Init = NodeInit> = Readonly<
     | 'monitor'
     | 'mqttRelay'
     | 'queueCoordinator'
-    | 'scheduler',
+    | 'scheduler'
+    | 'undoKeeper',
     Pick<Kind<Init>, 'make' | 'load'>
   >
 >;
@@ -160,7 +160,7 @@ export function nodeTree<Init extends NodeInit>(
     ...mirrorKinds(lazy),
     'heap-keeper': { make: makeHeapKeeper, ...perShard, mailboxMax: 1_024 },
     'clock-keeper': { make: makeClockKeeper, ...perNode, control: true, mailboxMax: 1_024 },
-    'undo-keeper': { make: makeUndoKeeper, ...perNode, begins: 'demand', mailboxMax: 1_024, stops: 0 },
+    'undo-keeper': { ...lazy.undoKeeper, ...perNode, begins: 'demand', mailboxMax: 1_024, stops: 0 },
     'shard-status': { make: makeShardStatus, ...perShard, mailboxMax: 1_024 },
     monitor: { ...lazy.monitor, supervision: fromLog, place: onShardOfPrefix, begins: 'demand', mailboxMax: 1_024 },
     listener: {

@@ -9,6 +9,7 @@ import { makeRelay } from './mqtt/relay.ts';
 import type { NodeInit } from './node.ts';
 import { queueCoordinatorWith } from './queue-coordinator/queue-coordinator.ts';
 import { makeScheduler } from './scheduler/scheduler.ts';
+import { makeUndoKeeper } from './undo-keeper/undo-keeper.ts';
 
 const FACTORIES: Readonly<Record<string, Kind<NodeInit>['make']>> = {
   batcher: makeBatcher,
@@ -18,6 +19,7 @@ const FACTORIES: Readonly<Record<string, Kind<NodeInit>['make']>> = {
   'mqtt-relay': makeRelay,
   'queue-coordinator': queueCoordinatorWith(EXTENSIONS),
   scheduler: makeScheduler,
+  'undo-keeper': makeUndoKeeper,
 };
 
 /** Most clusters have no mirror, and one that has starts these actors on every node before any failover. */

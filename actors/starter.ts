@@ -5,12 +5,12 @@
  */
 import type { Actor, Context, Down, Drain } from '../runtime/actor.ts';
 import { MIRROR_DOCUMENTS } from '../src/model/mirror/link.ts';
-import { undoEntries } from '../src/model/operations/undo.ts';
+import { givenUpEntries, undoEntries } from '../src/model/operations/undo.ts';
 import { actorsInUse } from './delivery/in-use.ts';
 import type { WithMetadata } from './messaging/leaders.ts';
 import { type MetadataChanged, metadataCacheAddress } from './metadata-cache/contract.ts';
 import { mirrorActors } from './mirror/contract.ts';
-import { undoKeeperAddress } from './undo-keeper.ts';
+import { undoKeeperAddress } from './undo-keeper/contract.ts';
 
 type Inbox = MetadataChanged | Down | Drain | { readonly type: 'retry'; readonly name: string };
 
@@ -29,7 +29,8 @@ export function makeStarter(context: Context<Inbox>, _key: string, init: WithMet
     }
     const owners = actorsInUse(metadata).flatMap(({ name, log }) => (metadata.leads(log) ? name : []));
     const mirrors = metadata.documents.list(MIRROR_DOCUMENTS).length > 0 ? mirrorActors(context.shards) : [];
-    const keeper = undoEntries(metadata.documents).size > 0 ? [undoKeeperAddress(context.node).name] : [];
+    const entries = undoEntries(metadata.documents).size || givenUpEntries(metadata.documents).length;
+    const keeper = entries > 0 ? [undoKeeperAddress(context.node).name] : [];
     for (const name of [...owners, ...mirrors, ...keeper]) {
       if (watched.has(name)) continue;
       watched.add(name);

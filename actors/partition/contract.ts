@@ -255,6 +255,8 @@ export type PartitionResponse =
       /** Log end offset when the actor started. */
       readonly opened: Offset;
       readonly sizeBytes: number;
+      /** The local records that only the undo of a shortened retention keeps. Release 0.6.0 omits it. */
+      readonly hiddenBytes?: number;
       readonly segments: number;
       /** Where the last segment begins. Compaction has not read the records from there on. */
       readonly activeFrom?: number;

@@ -181,7 +181,7 @@ export const defaults = handlerOf(function* (context) {
 });
 
 export const alterDefaults = handlerOf(function* (context, request: RequestOf<'alterDefaults'>) {
-  const { call, change, validateOnly = false, undo } = request;
-  const altered = yield* submitSettings(context, { type: call, change, validateOnly, ...(undo && { undo }) });
+  const { call, change, validateOnly = false, undo, final } = request;
+  const altered = yield* submitSettings(context, { type: call, change, validateOnly, final, ...(undo && { undo }) });
   return altered.ok ? ok({ call }) : altered;
 });

@@ -24,7 +24,10 @@ import { allTopics, catalogStep, type RequestContext } from './request-context.t
 import { keepMsOf } from './undo/kind.ts';
 
 /** `undo` is the id that an operator wants the entry to get. */
-type SettingsCall = Extract<CatalogCall, { readonly type: 'alter' | 'alterDefaults' }> & { readonly undo?: string };
+type SettingsCall = Extract<CatalogCall, { readonly type: 'alter' | 'alterDefaults' }> & {
+  readonly undo?: string;
+  readonly final?: boolean | undefined;
+};
 type Answer = 'changed' | 'defaults';
 
 /** A record that would expire within this time counts as deleted by the change. */
@@ -60,7 +63,7 @@ function* retentionFacts(
   call: SettingsCall,
   changes: readonly TopicChange[],
 ): Task<RetentionFacts> {
-  const kept = new Map(keepMsOf(context) > 0 ? changes.filter((change) => isKept(context, change)) : []);
+  const kept = new Map(keepMsOf(context) > 0 && !call.final ? changes.filter((change) => isKept(context, change)) : []);
   const hiding = changes.filter(
     ([topic, after]) => after !== topic.settings && !isReadOnly(topic.mirror) && topic.shortened !== undefined,
   );

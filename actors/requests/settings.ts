@@ -73,13 +73,14 @@ function withCondition(
 function* alterDefaults(
   context: RequestContext,
   { defaults }: SettingsPlan,
-  { validateOnly = false, undo, ifVersion }: RequestOf<'alterSettings'>,
+  { validateOnly = false, undo, final, ifVersion }: RequestOf<'alterSettings'>,
 ): Task<Result<unknown>> {
   const alter = (scope: 'all' | 'node', changed: typeof defaults) =>
     submitSettings<'defaults'>(context, {
       type: 'alterDefaults',
       change: { scope, settings: changed, ...(ifVersion && scope === 'all' && { ifVersion }) },
       validateOnly,
+      final,
       ...(undo && !undoEntry(context.metadata.documents, undo) && { undo }),
     });
   if (Object.keys(defaults).length === 0) return ok(null);

@@ -10,9 +10,10 @@ import { seenBytes } from '../../src/core/delivery/schedule/seen-ids.ts';
 import { ENDED_USER } from '../../src/core/delivery/schedule/senders.ts';
 import type { ReviewQuery } from '../../src/model/access/delegations.ts';
 import { storageRefusal } from '../../src/model/budgets/app-storage.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result, TOPIC_GONE } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
+import { inOrderOfLoss, undoEntries } from '../../src/model/operations/undo.ts';
 import { formatHandle, HELD, type ScheduleHandle } from '../../src/model/queues/schedule.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { SchedulingReply, SchedulingRequest } from '../../src/requests/calls/scheduling.ts';
@@ -87,7 +88,7 @@ export class SchedulerCalls {
   serve(ask: SchedulingRequest, done: (outcome: Outcome) => void): void {
     // A half message is decided even then, because its producer does not repeat the decision.
     if ('topic' in ask && ask.call !== 'resolveMessage' && this.#tenure.services.client.metadata.isKept(ask.topic))
-      done(failed('UNKNOWN_TOPIC', `topic ${ask.topic} does not exist`));
+      done({ ok: false, fault: TOPIC_GONE });
     else this.#serve(ask, done);
   }
 
@@ -198,22 +199,24 @@ export class SchedulerCalls {
     });
   }
 
-  /** The oldest deleted topic whose messages take room here is given up before a message is refused for lack of it. */
+  /** A deleted topic whose messages take room here is given up before a message is refused for lack of it. */
   #refuse(ask: RequestOf<'schedule'>, fault: Fault, done: (outcome: Result<ReplyOf<'schedule'>>) => void): void {
     const { schedule, services } = this.#tenure;
     const { client, context } = services;
     const isShort = fault.code === 'SCHEDULER_FULL' || fault.overShare === true;
-    const waiting = new Set(
-      isShort ? schedule.targets().flatMap(({ id, waiting }) => (waiting.count > 0 ? id.topic : [])) : [],
-    );
-    const oldest = [...client.metadata.keptTopics.values()].find(({ id }) => waiting.has(id));
-    if (oldest === undefined) return void done({ ok: false, fault });
-    const forget = { type: 'undo', step: { action: 'forget', ids: [oldest.kept as string] } } as const;
+    const waiting = new Map<TopicId, number>();
+    for (const target of isShort ? schedule.targets() : [])
+      waiting.set(target.id.topic, (waiting.get(target.id.topic) ?? 0) + target.waiting.count);
+    const kept = [...undoEntries(client.metadata.documents).values()].filter((entry) => entry.kind === 'topic');
+    const [first] = inOrderOfLoss(kept, ({ topic }) => waiting.get(topic) ?? 0);
+    if (first === undefined) return void done({ ok: false, fault });
+    const reason = 'new delayed messages needed the room';
+    const forget = { type: 'undo', step: { action: 'forget', ids: [first.id], reason } } as const;
     askCatalog(context, forget, context.monotonic() + GIVE_UP_MS_MAX, () =>
       this.#tenure.after(0, () => {
-        if (client.metadata.storedTopic(oldest.id) !== undefined) return done({ ok: false, fault });
-        context.log.warn({ topic: oldest.name }, 'gave up a deleted topic that was kept for undo, to make room');
-        this.#dispatcher.dropReleased(oldest.id);
+        if (client.metadata.storedTopic(first.topic) !== undefined) return done({ ok: false, fault });
+        context.log.warn({ topic: first.subject }, 'gave up a deleted topic that was kept for undo, to make room');
+        this.#dispatcher.dropReleased(first.topic);
         this.#schedule(ask, done);
       }),
     );

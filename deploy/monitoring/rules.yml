@@ -106,6 +106,12 @@ groups:
         annotations:
           summary: "A limit of {{ $labels.topic }}{{ $labels.queue }} has discarded unfinished messages."
           runbook_url: "{{ $externalLabels.callboard_portal }}/docs/reference/topic-settings.html#what-retention-waits-for"
+      - alert: CallboardUndoGivenUp
+        expr: count by (job) (callboard_undo_given_up) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The broker needed room, so {{ $value }} actions can no longer be undone."
+          runbook_url: "{{ $externalLabels.callboard_portal }}/docs/reference/undo.html#how-long-an-action-can-be-undone"
       - alert: CallboardAppNearStorageLimit
         expr: max by (job, app) (callboard_app_stored_bytes) / max by (job, app) (callboard_app_limit{limit="storedBytesMax"}) > 0.8
         for: 1m

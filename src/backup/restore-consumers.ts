@@ -3,7 +3,6 @@
  * delayed messages before they get their names. Every step can be repeated.
  */
 
-import { randomUUID } from 'node:crypto';
 import { onCode } from '../client/errors.ts';
 import { CallboardError } from '../client/index.ts';
 import { pluginOfGroup } from '../model/components/plugins.ts';
@@ -15,7 +14,6 @@ import { COPIED_LOGS } from '../model/mirror/state.ts';
 import type { RestoredTopic } from '../model/operations/backup.ts';
 import { consumerText } from '../model/operations/impact-text.ts';
 import type { RestoredDocument, RestoredOffsets, RestoredState } from '../model/operations/restored-topics.ts';
-import { newUndoId } from '../model/operations/undo.ts';
 import { QUEUE_DOCUMENTS } from '../model/queues/named-queue.ts';
 import type { Topic } from '../model/topics/topic.ts';
 import type { ConsumerPlan } from './consumer-plan.ts';
@@ -85,9 +83,7 @@ async function carryOut(restore: Restore, plan: ConsumerPlan): Promise<string[]>
 
 /** The deletion is final, because its undo would mix the outdated state with the restored one. */
 async function deleteState(run: Run, name: string): Promise<void> {
-  const undo = newUndoId(randomUUID());
-  await call(run, { call: 'deleteTopic', name, undo }).catch(onCode('UNKNOWN_TOPIC', null));
-  await call(run, { call: 'undo', action: 'forget', id: undo }).catch(onCode('UNKNOWN_UNDO', null));
+  await call(run, { call: 'deleteTopic', name, final: true }).catch(onCode('UNKNOWN_TOPIC', null));
 }
 
 /** Waits for a step that may outlast its request, and repeats it after a failover. */

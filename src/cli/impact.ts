@@ -6,10 +6,14 @@ import { type CommandContext, printResult } from './command.ts';
 
 export interface DryRunOption {
   readonly dryRun?: boolean;
+  readonly final?: boolean;
 }
 
 export const withDryRun = (self: Command): Command =>
   self.option('--dry-run', 'show how many messages would be dropped or repeated, and for whom, and change nothing');
+
+/** For the commands that can be undone. */
+export const FINAL = ['--final', 'keep nothing for an undo, and free the space at once'] as const;
 
 export interface Outcome {
   /** The fields that `--json` prints beside `impact`. */

@@ -35,7 +35,7 @@ export function operationAction<Arguments extends unknown[]>(
         const onImpact = (reported: Impact): void => {
           impact = reported;
         };
-        const run = { ...limits, dryRun: options.dryRun, ...conditionOf(options), onImpact };
+        const run = { ...limits, dryRun: options.dryRun, final: options.final, ...conditionOf(options), onImpact };
         const outcome = await work(client, run, () => impact);
         printOutcome(context, self, { impact, ...outcome });
       }

@@ -16,6 +16,8 @@ export interface DestructiveOptions extends DryRunOptions {
   readonly onImpact?: ((impact: Impact, seen: string | undefined) => void) | undefined;
   /** From a dry run. The call then spares the messages that came later, or fails with VERSION_CONFLICT if it cannot. */
   readonly seen?: string | undefined;
+  /** Keeps nothing for an undo. Without it, the call fails with UNDO_UNAVAILABLE if the broker lacks the room for one. */
+  readonly final?: boolean | undefined;
 }
 
 type Request = RequestOf<DestructiveCallName>;
@@ -42,9 +44,9 @@ export class Operation {
 
   /** @param isSelected the method has chosen the request's messages with regard to `seen`. */
   async call<R extends Request>(request: R, generation?: number, isSelected = false): Promise<ReplyOf<R['call']>> {
-    const { seen } = this.#options;
-    const mode = this.isDryRun ? { validateOnly: true } : this.#undo && { undo: this.#undo };
-    const whole = { ...request, ...mode, ...(seen && !isSelected && { seen }) };
+    const { seen, final } = this.#options;
+    const mode = { ...(this.isDryRun && { validateOnly: true }), ...(this.#undo && { undo: this.#undo }) };
+    const whole = { ...request, ...mode, ...(seen && !isSelected && { seen }), ...(final && { final }) };
     const reply = await this.#connection.call<R>(whole, this.#options, generation);
     const reported: ReplyOf<DestructiveCallName> = reply;
     this.#impact = sumOfImpacts([this.#impact, reported.impact ?? NOT_REPORTED]);
@@ -84,6 +86,10 @@ export async function operate<R extends Request>(
   const operation = new Operation(connection, options, keeps);
   return { ...(await operation.call(request)), impact: operation.finish() };
 }
+
+/** For a step of a larger task, which a lack of room for its undo must not stop. */
+export const keptIfPossible = <T>(step: (options: Pick<DestructiveOptions, 'final'>) => Promise<T>): Promise<T> =>
+  step({}).catch((error) => (error?.code === 'UNDO_UNAVAILABLE' ? step({ final: true }) : Promise.reject(error)));
 
 export const limitsOf = ({ timeoutMs, signal }: CallOptions): CallOptions => ({ timeoutMs, signal });
 

@@ -49,7 +49,10 @@ export const callOptions = (names: string, rules: Omit<OptionRules, 'names'> = {
 const USE_DRY_RUN = advice('dryrun validateOnly', 'use dryRun');
 /** Rules for a destructive method. A misspelt `dryRun` would carry the call out. */
 export const destructiveOptions = (names = '', rules: Omit<OptionRules, 'names'> = { strict: true }): OptionRules =>
-  callOptions(`${names} dryRun seen onImpact`.trim(), { ...rules, refused: { ...USE_DRY_RUN, ...rules.refused } });
+  callOptions(`${names} dryRun seen final onImpact`.trim(), {
+    ...rules,
+    refused: { ...USE_DRY_RUN, ...rules.refused },
+  });
 export const DESTRUCTIVE_OPTIONS = destructiveOptions();
 /** For a method that has always tolerated unknown options. */
 export const LENIENT_DESTRUCTIVE_OPTIONS = destructiveOptions('', { guarded: ['dryRun'] });

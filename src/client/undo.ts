@@ -1,10 +1,12 @@
 /** Takes back deletions, purges, resets and shortened retentions. */
 
 import type { Impact } from '../model/operations/impact.ts';
+import { stillUndoing } from '../model/operations/impact-text.ts';
 import type { Undoable } from '../requests/calls/undo.ts';
+import { CallboardError } from './errors.ts';
 import type { CallOptions } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
-import { type DestructiveOptions, operate } from './operation.ts';
+import { type DestructiveOptions, operate, tryRead } from './operation.ts';
 import { CALL_OPTIONS, checkOptions, DESTRUCTIVE_OPTIONS } from './option-check.ts';
 
 /** The entry that was undone or forgotten, and what that did to its consumers. */
@@ -12,6 +14,8 @@ export interface UndoResult {
   readonly entry: Undoable;
   readonly impact: Impact;
 }
+
+const STILL_UNDOING_HINT = 'Wait with a longer timeout, or watch the progress with "callboard undo list".';
 
 /** Lists, applies and forgets what the broker keeps for undo. It is `admin.undo`. */
 export class UndoAdmin {
@@ -29,12 +33,20 @@ export class UndoAdmin {
   }
 
   /**
-   * Takes an action back. After a timeout or a lost connection, call it again for as long as `list` shows the entry.
+   * Takes an action back. An undo that copies records goes on in the broker after a timeout or a lost connection. Call
+   * this again for as long as `list` shows the entry.
    * @throws UNKNOWN_UNDO if the entry was undone, forgotten or given up.
    * @example const [newest] = await admin.undo.list(); await admin.undo.apply(newest.id);
    */
-  apply(id: string, options: DestructiveOptions = {}): Promise<UndoResult> {
-    return this.#change('apply', id, options);
+  async apply(id: string, options: DestructiveOptions = {}): Promise<UndoResult> {
+    return this.#change('apply', id, options).catch(async (error) => {
+      if (error.code !== 'TIMED_OUT' || options.dryRun) throw error;
+      const listed = await tryRead({}, (limits) => this.#connection.call({ call: 'undo', action: 'list', id }, limits));
+      const progress = listed instanceof CallboardError ? undefined : listed.entries[0]?.progress;
+      throw progress
+        ? new CallboardError('TIMED_OUT', stillUndoing(id, progress), { hint: STILL_UNDOING_HINT })
+        : error;
+    });
   }
 
   /**

@@ -76,6 +76,10 @@ export const FAULT_KINDS = {
   UNKNOWN_MIRROR: { retryable: false, hint: 'List the mirrors to check the name.' },
   // undo
   UNKNOWN_UNDO: { retryable: false, hint: 'Run "callboard undo list" to see what can be undone.' },
+  UNDO_UNAVAILABLE: {
+    retryable: false,
+    hint: 'Free some room first, or go ahead without an undo: the client has the option "final", and the admin API the header "callboard-final: true".',
+  },
   // producers
   UNKNOWN_PRODUCER: { retryable: false, hint: 'Request a new producer id.' },
   PRODUCER_FENCED: { retryable: false, hint: 'A newer instance of this producer is running; stop this one.' },
@@ -235,6 +239,9 @@ export const MOVED: Fault = { ...fault('UNAVAILABLE', 'the coordinator is moving
 export type Result<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly fault: Fault };
 
 export const ok = <T>(value: T): Result<T> => ({ ok: true, value });
+/** For a topic that a request has named by its id, which means nothing to a user. The client puts the name in. */
+export const TOPIC_GONE = fault('UNKNOWN_TOPIC', 'the topic was deleted');
+
 export const failed = (code: FaultCode, message: string): { readonly ok: false; readonly fault: Fault } => ({
   ok: false,
   fault: fault(code, message),

@@ -22,6 +22,7 @@ export const LAZY_KINDS: LazyKinds<ShardInit> = {
     return queueCoordinatorWith(EXTENSIONS);
   }),
   scheduler: lazyKind(async () => (await import('../../actors/scheduler/scheduler.ts')).makeScheduler),
+  undoKeeper: lazyKind(async () => (await import('../../actors/undo-keeper/undo-keeper.ts')).makeUndoKeeper),
 };
 
 const PRELOAD_AFTER_MS = 2_000;

@@ -41,6 +41,16 @@ export function withQuery(url: string, parameters: object): string {
 /** What the latest dry run has seen. It goes with the same request when the user confirms that, and only once. */
 let lastDryRun: { readonly request: string; readonly seen: string } | undefined;
 
+let isFinal = false;
+
+/** The requests of `run` keep nothing for an undo. */
+export function withoutUndo(run: () => Promise<void>): Promise<void> {
+  isFinal = true;
+  return run().finally(() => {
+    isFinal = false;
+  });
+}
+
 export async function request<T>(
   method: string,
   url: string,
@@ -61,6 +71,7 @@ export async function request<T>(
       ...(body !== undefined && { 'content-type': 'application/json' }),
       ...(token && { authorization: `Bearer ${token}` }),
       ...(seen && { 'callboard-seen': seen }),
+      ...(isFinal && { 'callboard-final': 'true' }),
       ...condition,
     },
   }).catch(() => {

@@ -568,6 +568,7 @@ export class ReadHandler {
       ...(keptFrom < begin && { keptFrom }),
       opened: this.#opened,
       sizeBytes: readableBytes(this.#log),
+      hiddenBytes: this.#log.sizeBytes - readableBytes(this.#log),
       segments: segments.filter((segment) => segment.end > hiddenTo || segment === segments.at(-1)).length,
       activeFrom: segments.at(-1)?.base ?? begin,
       ...(replicas && { replicas }),

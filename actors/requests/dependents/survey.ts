@@ -52,7 +52,8 @@ const MARKERS = 'The counts include the markers that end transactions, so they c
 
 type Described = Extract<PartitionResponse, { readonly type: 'described' }>;
 /** A partition with all of its offsets. */
-export type Measured = OffsetSpan & Pick<Described, 'expiry' | 'holders' | 'sizeBytes' | 'end' | 'durable'>;
+export type Measured = OffsetSpan &
+  Pick<Described, 'expiry' | 'holders' | 'sizeBytes' | 'end' | 'durable'> & { readonly hiddenBytes: number };
 
 export class Survey {
   readonly #context: RequestContext;
@@ -156,10 +157,20 @@ export class Survey {
     const request = { type: 'describe', ...(settingsOf && { settings: settingsOf(topic) }) } as const;
     const described = yield* askPartition<'described'>(this.#context, log, request, ANSWER_MS_MAX);
     if (!described.ok) return null;
-    const { begin, appended: before, expiry, holders, hasMarkers, sizeBytes, end, durable } = described.value;
+    const {
+      begin,
+      appended: before,
+      expiry,
+      holders,
+      hasMarkers,
+      sizeBytes,
+      hiddenBytes = 0,
+      end,
+      durable,
+    } = described.value;
     if (hasMarkers && before > begin) this.note(MARKERS);
     const span: OffsetSpan = { topic: topic.id, partition: id(index), log, begin, before };
-    return { ...span, sizeBytes, end, durable, ...(expiry && { expiry }), ...(holders && { holders }) };
+    return { ...span, sizeBytes, hiddenBytes, end, durable, ...(expiry && { expiry }), ...(holders && { holders }) };
   }
 
   /** What the groups, queues, sessions and components that read the topics still need of the spans. */

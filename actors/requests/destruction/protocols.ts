@@ -3,6 +3,7 @@
 import { tryParseJson } from '../../../src/base/json.ts';
 import { printable } from '../../../src/base/printable.ts';
 import { type AmqpChange, REPORT_ROWS_MAX, type Report, type ReportRows } from '../../../src/model/amqp/management.ts';
+import { findApp } from '../../../src/model/budgets/app.ts';
 import { ok, type Result } from '../../../src/model/faults.ts';
 import { droppedFor, foldDependents, sumOfImpacts } from '../../../src/model/operations/dependents.ts';
 import { dropping, type Impact, NO_IMPACT, noting } from '../../../src/model/operations/impact.ts';
@@ -14,6 +15,7 @@ import { amqpCall } from '../amqp.ts';
 import { mqttCall } from '../mqtt.ts';
 import { handle, handlerOf, type RequestContext } from '../request-context.ts';
 import { schedulingCall } from '../scheduling.ts';
+import { obstacleForQueue } from '../undo/room.ts';
 import type { Counted, Destructions } from './sequence.ts';
 
 const NAMED_MAX = 10;
@@ -38,7 +40,16 @@ export const PROTOCOLS = {
     keeps: 'never',
     apply: mqttCall,
   },
-  amqp: { check: handlerOf(checkAmqp), count: countAmqp, keeps: 'always', apply: amqpCall },
+  amqp: {
+    check: handlerOf(checkAmqp),
+    count: countAmqp,
+    keeps: 'always',
+    obstacle: (context, { action, name }, rooms) =>
+      action === 'clear'
+        ? null
+        : obstacleForQueue(context, findApp(context.metadata.documents, name)?.vhostTopic, rooms),
+    apply: amqpCall,
+  },
   cancelScheduled: {
     check: schedulingCall,
     countReply: () => done(ok({ impact: CANCELLED })),

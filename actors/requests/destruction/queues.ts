@@ -16,6 +16,7 @@ import { namedQueueCall } from '../named-queues/calls.ts';
 import { offsets } from '../partitions.ts';
 import { queueCall } from '../queues.ts';
 import { handle, handlerOf, type RequestContext } from '../request-context.ts';
+import { type NodeRoom, obstacleForQueue } from '../undo/room.ts';
 import { consumerOfGroup } from './groups.ts';
 import { type Counted, type Destructions, markOf } from './sequence.ts';
 
@@ -30,6 +31,9 @@ const unlessProtected =
   (consequence: string) =>
   ({ metadata }: RequestContext, { queue }: OfPart): Fault | null =>
     'extension' in queue ? null : queueProtection(metadata.documents, queue.name, consequence);
+
+const obstacle = (context: RequestContext, { queue }: OfPart, rooms: readonly NodeRoom[]): string | null =>
+  obstacleForQueue(context, 'topic' in queue ? context.metadata.topic(queue.topic)?.name : queue.name, rooms);
 
 /** Dead letters count for the queue, group or component that has given them up. */
 function consumerOf(context: RequestContext, queue: QueueRef): Consumer {
@@ -51,6 +55,7 @@ export const QUEUES = {
     check: namedQueueCall,
     count: countDeletion,
     keeps: 'always',
+    obstacle: (context, { name }, rooms) => obstacleForQueue(context, name, rooms),
     apply: namedQueueCall,
   },
   deleteQueue: {
@@ -61,6 +66,7 @@ export const QUEUES = {
     }),
     countReply: (context, request, { count }) => done(removed(context, request, count)),
     keeps: 'with an id',
+    obstacle,
     apply: queueCall,
   },
   purgeQueue: {
@@ -69,9 +75,10 @@ export const QUEUES = {
     count: countPurge,
     countReply: (context, request, { count }) => done(removed(context, request, count)),
     keeps: 'always',
+    obstacle,
     apply: queueCall,
   },
-  resetQueue: { check: queueCall, count: countReset, keeps: 'always', apply: queueCall },
+  resetQueue: { check: queueCall, count: countReset, keeps: 'always', obstacle, apply: queueCall },
   removeMessages: {
     guard: guardRemoval,
     check: queueCall,
@@ -81,12 +88,14 @@ export const QUEUES = {
     },
     countReply: (context, request, { count }) => done(removed(context, request, request.moveTo ? 0 : count)),
     keeps: 'with an id',
+    obstacle,
     apply: queueCall,
   },
   changeMessage: {
     check: handlerOf(checkChange),
     countReply: (context, request, { changed }) => done(changed ? removed(context, request, 1) : ok({})),
     keeps: 'with an id',
+    obstacle,
     apply: queueCall,
   },
 } satisfies Destructions;

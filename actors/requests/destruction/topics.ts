@@ -1,5 +1,6 @@
 /** The calls that delete a topic or its records, at once or by a shorter retention. */
 
+import { isKeepable } from '../../../src/core/catalog/kept-topics.ts';
 import { canKeep } from '../../../src/core/catalog/shortened-topics.ts';
 import { mayBeOwned } from '../../../src/model/components/components.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
@@ -11,6 +12,7 @@ import { EMPTY_ACTION, type RetentionUndo } from '../../../src/model/operations/
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import type { Task } from '../../messaging/task.ts';
+import { SPARED_PARTITIONS } from '../../undo-keeper/contract.ts';
 import { alterDefaults, changeTopic } from '../catalog.ts';
 import { ofAlteration, ofDefaults, ofDeletion, ofSettings } from '../dependents/previews.ts';
 import { lengthOf, type Measured, Survey } from '../dependents/survey.ts';
@@ -18,11 +20,11 @@ import { deleteRecords } from '../partitions.ts';
 import { catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
 import { alterSettings } from '../settings.ts';
 import { keepMsOf } from '../undo/kind.ts';
-import type { Counted, Destructions } from './sequence.ts';
+import { lackOf, type NodeRoom } from '../undo/room.ts';
+import { type Counted, type Destructions, FINAL } from './sequence.ts';
 
 type Emptying = RequestOf<'emptyTopic'>;
 
-const FINAL = 'This cannot be undone.';
 const LATER_MESSAGES = 'Messages that arrive later, also delayed ones, are kept.';
 
 export const TOPICS = {
@@ -30,18 +32,36 @@ export const TOPICS = {
     check: changeTopic,
     *count(context, { name }) {
       const topic = yield* topicNamed(context, name);
-      return topic.ok ? yield* ofDeletion(context, [topic.value]) : topic;
+      if (!topic.ok) return topic;
+      const counted = yield* ofDeletion(context, [topic.value]);
+      const impact = counted.ok && counted.value.impact;
+      if (!impact || impact.deleted === 0 || keepMsOf(context) === 0 || keepable(context, name)) return counted;
+      return ok({ impact: { ...impact, notes: [...impact.notes, FINAL] } });
     },
     keeps: 'always',
+    obstacle(context, request, rooms) {
+      const isWide = (keepable(context, request.name)?.partitions.length ?? 0) > SPARED_PARTITIONS;
+      return lackOfDisk(context, request, rooms) ?? (isWide ? lackOf('memory', rooms) : null);
+    },
     apply: changeTopic,
   },
-  alterTopic: { check: changeTopic, count: ofAlteration, keeps: 'always', apply: changeTopic },
+  alterTopic: { check: changeTopic, count: ofAlteration, keeps: 'always', obstacle: lackOfDisk, apply: changeTopic },
   alterSettings: { check: alterSettings, count: ofSettings, keeps: 'always', apply: alterSettings },
   alterDefaults: { check: alterDefaults, count: ofDefaults, keeps: 'always', apply: alterDefaults },
-  emptyTopic: { check: handlerOf(checkEmptying), keeps: 'always', apply: handlerOf(empty) },
+  emptyTopic: { check: handlerOf(checkEmptying), keeps: 'always', obstacle: lackOfDisk, apply: handlerOf(empty) },
   // Kafka Streams trims its own topics all the time, so nothing is kept.
   deleteRecords: { check: deleteRecords, count: countTrimming, keeps: 'never', apply: deleteRecords },
 } satisfies Destructions;
+
+/** Undefined for a topic whose own settings make its deletion final. */
+function keepable({ metadata }: RequestContext, name: string): Topic | undefined {
+  const topic = metadata.topic(name);
+  return topic && isKeepable(metadata.topic, topic) ? topic : undefined;
+}
+
+function lackOfDisk(context: RequestContext, { name }: { readonly name: string }, rooms: readonly NodeRoom[]) {
+  return keepable(context, name) ? lackOf('disk space', rooms) : null;
+}
 
 /** A real request is counted only to find a protected queue that needs the records. */
 function* countTrimming(context: RequestContext, request: RequestOf<'deleteRecords'>): Counted<'deleteRecords'> {

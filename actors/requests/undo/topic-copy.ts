@@ -5,7 +5,7 @@ import { needsSequencer } from '../../../src/core/delivery/order.ts';
 import { type BatchBodies, decodeSpan, hasCompressedBatch } from '../../../src/core/delivery/record-decoding.ts';
 import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { id, type Offset, type PartitionId } from '../../../src/model/ids.ts';
-import { KIB } from '../../../src/model/limits.ts';
+import { KIB, MIB } from '../../../src/model/limits.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
 import {
   absorbedPartition,
@@ -14,14 +14,25 @@ import {
   copierOf,
   PARTITIONERS,
 } from '../../../src/model/operations/absorption.ts';
-import type { Partitioner, Topic } from '../../../src/model/topics/topic.ts';
+import { isOrdered } from '../../../src/model/topics/ordered-topics.ts';
+import { isTiered, type Partitioner, type Topic } from '../../../src/model/topics/topic.ts';
 import { BatchBuilder, recordBytesMax } from '../../../src/records/batch-builder.ts';
 import type { ProducerReport } from '../../../src/requests/calls/transactions.ts';
+import { sumOf } from '../../../src/requests/shapes/messages.ts';
 import { type Task, wait } from '../../messaging/task.ts';
-import { askPartition, pause, type RequestContext } from '../request-context.ts';
+import type { Measured } from '../dependents/survey.ts';
+import { lengthOf } from '../dependents/survey.ts';
+import { allOk, askPartition, pause, type RequestContext, together } from '../request-context.ts';
 
 const READ_BYTES = 512 * KIB;
 const BATCH_BYTES = 256 * KIB;
+/** Records that spread over many partitions are gathered up to these limits, so that each append has several. */
+const GATHERED_BYTES_MAX = 16 * MIB;
+const GATHERED_RECORDS_MAX = 100_000;
+export const REQUESTS_AT_ONCE = 256;
+const SOURCES_AT_ONCE = 8;
+/** What a record takes in a batch beside its contents. */
+const RECORD_BYTES = 8;
 const SAMPLE_BYTES = 16 * KIB;
 const SAMPLED_PARTITIONS = 16;
 const ANSWER_MS_MAX = 10_000;
@@ -29,12 +40,35 @@ const ANSWER_MS_MAX = 10_000;
 const SETTLE_MS_MAX = 2_000;
 const SETTLE_POLL_MS = 10;
 
+/** Runs some of the tasks at a time. After a failure, it starts no further one, and waits for those that run. */
+export function* atMost<T>(width: number, tasks: readonly Task<Result<T>>[]): Task<Result<T[]>> {
+  const results: Result<T>[] = [];
+  const waiting = tasks.entries();
+  let hasFailed = false;
+  function* runSome(): Task {
+    for (const [at, task] of waiting) {
+      if (hasFailed) return;
+      results[at] = yield* task;
+      hasFailed ||= !results[at].ok;
+    }
+  }
+  yield* together(tasks.slice(0, width).map(runSome));
+  return allOk(results);
+}
+
+interface Settled {
+  readonly end: number;
+  readonly producers: readonly ProducerReport[];
+}
+
+export const settledAll = (context: RequestContext, { partitions }: Topic): Task<Result<Settled[]>> =>
+  atMost(
+    REQUESTS_AT_ONCE,
+    partitions.map((log) => settled(context, log)),
+  );
+
 /** Waits until the partition has committed all of its log. With `frozenVersion`, it can then get no further record. */
-export function* settled(
-  context: RequestContext,
-  log: PartitionId,
-  frozenVersion?: number,
-): Task<Result<{ readonly end: number; readonly producers: readonly ProducerReport[] }>> {
+function* settled(context: RequestContext, log: PartitionId, frozenVersion?: number): Task<Result<Settled>> {
   const deadline = context.monotonic() + SETTLE_MS_MAX;
   for (;;) {
     const request = { type: 'producers', settled: { frozenVersion } } as const;
@@ -49,6 +83,8 @@ interface Page {
   readonly messages: readonly StoredMessage[];
   readonly next: number;
   readonly stable: number;
+  /** The size in the log. */
+  readonly bytes: number;
 }
 
 /** Reads committed records from an offset, or from the beginning if retention has passed it. */
@@ -71,7 +107,7 @@ function* read(
   const { next, stable, aborted = [], arenaRef } = reply.value;
   const bytes = new Uint8Array(reply.value.bytes);
   arenaRef?.release();
-  if (bytes.length === 0) return ok({ messages: [], next, stable });
+  if (bytes.length === 0) return ok({ messages: [], next, stable, bytes: 0 });
   const bodies = !hasCompressedBatch(bytes)
     ? ok(undefined)
     : yield* wait<Result<BatchBodies>>((resume) =>
@@ -88,7 +124,24 @@ function* read(
   };
   const span = decodeSpan({ ...topicPartition, first: from, bytes, aborted }, bodies.value);
   if (span.lost) return failed('DATA_DAMAGED', `partition ${index} of ${topic.name} is unreadable at offset ${from}`);
-  return ok({ messages: span.messages, next: span.next, stable });
+  return ok({ messages: span.messages, next: span.next, stable, bytes: bytes.length });
+}
+
+const bytesOf = (messages: readonly StoredMessage[]): number =>
+  sumOf(messages, ({ key, value, headers }) => {
+    const ofHeaders = sumOf(headers, (header) => header.key.length + (header.value?.length ?? 0));
+    return RECORD_BYTES + (key?.length ?? 0) + (value?.length ?? 0) + ofHeaders;
+  });
+
+/** Estimates the disk space of a copy from a sample, because it is neither compressed nor tiered. */
+export function* copyBytesOf(context: RequestContext, topic: Topic, spans: readonly Measured[]): Task<number> {
+  const stored = sumOf(spans, ({ sizeBytes }) => sizeBytes);
+  const sampled = spans.find(({ begin, end }) => end > begin);
+  const page = sampled && (yield* read(context, topic, sampled.partition, sampled.begin, SAMPLE_BYTES));
+  if (!page?.ok || page.value.messages.length === 0) return stored;
+  const { messages, bytes } = page.value;
+  const samples = isTiered(topic.settings) ? lengthOf(spans) / messages.length : stored / bytes;
+  return Math.max(stored, samples * bytesOf(messages));
 }
 
 /** The partitioner that explains most keys in a sample of the topic's records. */
@@ -106,56 +159,82 @@ export function* partitionerOf(context: RequestContext, topic: Topic): Task<Resu
   return ok([...matches].reduce((best, one) => (one[1] > best[1] ? one : best))[0]);
 }
 
+/** Told the next offset to copy from each partition of the newer topic. */
+type OnProgress = (next: readonly number[]) => Task;
+
 export class TopicCopy {
   readonly #context: RequestContext;
   readonly #from: Topic;
   readonly #to: Topic;
-  /** The next offset to read in each partition of the newer topic. */
-  readonly #next: number[] = [];
+  readonly #next: number[];
   /** For each partition of the kept topic: the last offset that it has of each copier. */
-  readonly #copied = new Map<number, Map<number, number>>();
+  readonly #copied: Map<number, number>[];
+  /** Over how many partitions the records of one partition spread. */
+  readonly #spread: number;
 
-  constructor(context: RequestContext, from: Topic, to: Topic) {
+  /**
+   * @param targets the state of the kept topic's partitions.
+   * @param next where an earlier attempt has been, at least.
+   */
+  constructor(context: RequestContext, from: Topic, to: Topic, targets: readonly Settled[], next: readonly number[]) {
     this.#context = context;
     this.#from = from;
     this.#to = to;
+    this.#next = from.partitions.map((_, index) => next[index] ?? 0);
+    this.#copied = targets.map(({ producers }) => new Map(producers.map((one) => [one.producer, copiedTo(one)])));
+    this.#spread = to.absorbed?.partitioner === undefined ? 1 : to.partitions.length;
   }
 
-  /** Copies what the newer topic has now, or with `frozenVersion` all that it will ever have. Returns the number of offsets. */
-  *run(frozenVersion?: number): Task<Result<number>> {
-    let offsets = 0;
-    for (const [index, log] of this.#from.partitions.entries()) {
-      const frozen = frozenVersion === undefined ? undefined : yield* settled(this.#context, log, frozenVersion);
-      if (frozen?.ok === false) return frozen;
-      for (let end = frozen?.value.end ?? Number.POSITIVE_INFINITY; (this.#next[index] ?? 0) < end; ) {
-        const from = this.#next[index] ?? 0;
+  /** Copies what the newer topic has now, or with `frozenVersion` all that it will ever have. */
+  run(frozenVersion: number | undefined, onProgress: OnProgress): Task<Result<unknown>> {
+    const width = isOrdered(this.#to.settings) ? 1 : Math.ceil(SOURCES_AT_ONCE / this.#spread);
+    return atMost(
+      width,
+      this.#from.partitions.map((log, index) => this.#copyPartition(log, index, frozenVersion, onProgress)),
+    );
+  }
+
+  *#copyPartition(
+    log: PartitionId,
+    index: number,
+    frozenVersion: number | undefined,
+    onProgress: OnProgress,
+  ): Task<Result<unknown>> {
+    const frozen = frozenVersion === undefined ? undefined : yield* settled(this.#context, log, frozenVersion);
+    if (frozen?.ok === false) return frozen;
+    const gatheredMax = Math.min(GATHERED_BYTES_MAX, this.#spread * BATCH_BYTES);
+    let end = frozen?.value.end ?? Number.POSITIVE_INFINITY;
+    for (let from = this.#next[index] as number; from < end; ) {
+      const pages: (readonly StoredMessage[])[] = [];
+      for (let bytes = 0, records = 0; from < end && bytes < gatheredMax && records < GATHERED_RECORDS_MAX; ) {
         const page = yield* read(this.#context, this.#from, index, from, READ_BYTES);
         if (!page.ok) return page;
         const { messages, next, stable } = page.value;
         if (frozen === undefined) end = Math.min(end, stable);
         if (next <= from && from < end)
           return failed('UNAVAILABLE', `partition ${index} of ${this.#from.name} is behind`);
-        for (const [target, part] of groupBy(messages, ({ key }) => absorbedPartition(this.#to, index, key))) {
-          const appended = yield* this.#append(log, target, part);
-          if (!appended.ok) return appended;
-        }
-        offsets += next - from;
-        this.#next[index] = next;
+        pages.push(messages);
+        bytes += bytesOf(messages);
+        records += messages.length;
+        from = next;
       }
+      const byTarget = groupBy(pages.flat(), ({ key }) => absorbedPartition(this.#to, index, key));
+      const appended = yield* atMost(
+        REQUESTS_AT_ONCE,
+        [...byTarget].map(([target, part]) => this.#append(log, target, part)),
+      );
+      if (!appended.ok) return appended;
+      this.#next[index] = from;
+      yield* onProgress([...this.#next]);
     }
-    return ok(offsets);
+    return ok(null);
   }
 
   /** The partition refuses a batch unless it has got exactly as far as this attempt believes. */
   *#append(source: PartitionId, target: number, messages: readonly StoredMessage[]): Task<Result<unknown>> {
     const context = this.#context;
     const log = this.#to.partitions[target] as PartitionId;
-    if (!this.#copied.has(target)) {
-      const state = yield* settled(context, log);
-      if (!state.ok) return state;
-      this.#copied.set(target, new Map(state.value.producers.map((one) => [one.producer, copiedTo(one)])));
-    }
-    const copied = this.#copied.get(target) as Map<number, number>;
+    const copied = this.#copied[target] as Map<number, number>;
     const copier = copierOf(source);
     const builder = new BatchBuilder();
     const missing = messages.filter(({ offset }) => offset > (copied.get(copier) ?? -1));

@@ -8,34 +8,31 @@ import type { TopicUndoStep } from '../../../src/core/catalog/topic-undo.ts';
 import { CLUSTER, type Principal } from '../../../src/model/access/access.ts';
 import { appOfTopic } from '../../../src/model/budgets/app.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
-import { id, type PartitionId } from '../../../src/model/ids.ts';
 import { nodesOf } from '../../../src/model/metadata/cluster.ts';
+import { isStoredOn } from '../../../src/model/metadata/replicas.ts';
 import { handlesMessages, NO_ANSWER } from '../../../src/model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../../src/model/operations/impact.ts';
-import { messagesText } from '../../../src/model/operations/impact-text.ts';
+import { messagesText, stillUndoing } from '../../../src/model/operations/impact-text.ts';
 import { shorteningsOf } from '../../../src/model/operations/shortened-retention.ts';
-import type { TopicUndo } from '../../../src/model/operations/undo.ts';
-import { coordinatorOfPartition } from '../../../src/model/queues/queue.ts';
+import { type TopicUndo, undoEntry } from '../../../src/model/operations/undo.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
-import type { QueueReply } from '../../../src/requests/calls/queues.ts';
+import { showBytes } from '../../../src/model/units.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
-import { queueLogsInUse } from '../../delivery/in-use.ts';
-import { ask, type Task, wait } from '../../messaging/task.ts';
+import { ask, type Task } from '../../messaging/task.ts';
 import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '../../metadata-cache/contract.ts';
-import { KEPT_PART_COMMAND, type KeptPart } from '../../queue-coordinator/contract.ts';
-import { askBriefly } from '../ask-queue-coordinator.ts';
-import { lengthOf, Survey } from '../dependents/survey.ts';
-import { allowanceOf, catalogStep, pause, type RequestContext, together, untilFault } from '../request-context.ts';
-import type { UndoKind } from './kind.ts';
-import { partitionerOf, settled, TopicCopy } from './topic-copy.ts';
+import { undoKeeperAddress } from '../../undo-keeper/contract.ts';
+import { lengthOf, type Measured, Survey } from '../dependents/survey.ts';
+import { allowanceOf, catalogStep, pause, type RequestContext, together } from '../request-context.ts';
+import { changeEntries, type UndoKind } from './kind.ts';
+import { roomsOf } from './room.ts';
+import { copyBytesOf, settledAll } from './topic-copy.ts';
 
-/** For how long an undo tries again after a failover, a conflict with another attempt, or an open transaction. */
+/** For how long a request waits for an undo that is held up, by a failover or an open transaction for example. */
 const ATTEMPTS_MS_MAX = 20_000;
 const RETRY_MS = 200;
+const POLL_MS = 20;
 const UNUSED_MS_MAX = 1_000;
-/** The newer topic is frozen once a round of copying finds fewer offsets, or after this many rounds. */
-const TAIL_OFFSETS = 10_000;
-const ROUNDS_MAX = 5;
+const NO_LONGER_KEPT = failed('UNKNOWN_UNDO', 'the topic is no longer kept');
 
 /** What the catalog needs to keep the topic. Undefined if it is empty and nothing waits for it. */
 export function* keepingOf(
@@ -58,7 +55,7 @@ export function* keepingOf(
     if (dependents.length === 0 && !notes.some((note) => note.includes(NO_ANSWER))) return undefined;
   }
   const user = security.enabled ? context.principal?.()?.user : undefined;
-  const bytes = spans.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  const bytes = spans.reduce((sum, { sizeBytes, hiddenBytes }) => sum + sizeBytes + hiddenBytes, 0);
   return { id: undo, at: context.now(), ...(user && { user }), messages, bytes };
 }
 
@@ -113,7 +110,7 @@ function couldRead(
 }
 
 /** The former messages must not reach an app or a topic's creator that has got the name since. */
-function checkOwners(context: RequestContext, entry: TopicUndo, newer: Topic | undefined): Fault | null {
+export function checkOwners(context: RequestContext, entry: TopicUndo, newer: Topic | undefined): Result<never> | null {
   const { enabled, policy } = context.security;
   const topic = { type: 'topic', name: entry.subject } as const;
   const stranger = [appOfTopic(context.metadata.documents, entry.subject)?.name, newer?.createdBy].find(
@@ -125,125 +122,110 @@ function checkOwners(context: RequestContext, entry: TopicUndo, newer: Topic | u
       !couldRead(context, entry, { user }),
   );
   if (stranger === undefined) return null;
+  const message = `${stranger} has got the name ${entry.subject} since, and would read its former messages`;
   return {
-    ...fault(
-      'INVALID_REQUEST',
-      `${stranger} has got the name ${entry.subject} since, and would read its former messages`,
-    ),
-    hint: "Take that user's right to read the topic away first.",
+    ok: false,
+    fault: { ...fault('INVALID_REQUEST', message), hint: "Take that user's right to read the topic away first." },
   };
 }
 
+/** Two attempts that run at once refuse each other's appends, and the newer topic can be deleted at any time. */
+export const isTemporary = ({ retryable, code }: Fault): boolean =>
+  retryable || code === 'VERSION_CONFLICT' || code === 'UNKNOWN_PARTITION';
+
 function* apply(context: RequestContext, entry: TopicUndo, validateOnly: boolean): Task<Result<Impact>> {
-  let deadline: number | undefined;
+  const deadline = context.monotonic() + ATTEMPTS_MS_MAX;
   for (;;) {
-    const result = yield* attempt(context, entry, validateOnly);
-    deadline ??= context.monotonic() + ATTEMPTS_MS_MAX;
-    const isTemporary = !result.ok && (result.fault.retryable || result.fault.code === 'VERSION_CONFLICT');
-    // Two attempts that run at once refuse each other's appends, and the newer topic can be deleted at any time.
-    const isOvertaken = !result.ok && result.fault.code === 'UNKNOWN_PARTITION';
-    if (!(isTemporary || isOvertaken) || context.monotonic() > deadline || context.isClosing?.()) return result;
+    const begun = yield* begin(context, entry.id, validateOnly);
+    const result = begun.ok && !validateOnly ? yield* outcomeOf(context, entry, begun.value) : begun;
+    if (result.ok || context.metadata.topic(entry.topic) !== undefined) return result.ok ? result : ok(NO_IMPACT);
+    const isOver = result.fault.code === 'DISK_FULL' || context.monotonic() > deadline || context.isClosing?.();
+    if (begun.ok || isOver || !isTemporary(result.fault)) return result;
     yield* pause(context, RETRY_MS);
   }
 }
 
-function* attempt(context: RequestContext, entry: TopicUndo, validateOnly: boolean): Task<Result<Impact>> {
-  const { metadata } = context;
-  if (metadata.topic(entry.topic) !== undefined) return ok(NO_IMPACT);
+/** Gives the name back if it is free. Otherwise the undo keeper takes the work over. */
+function* begin(context: RequestContext, undo: string, validateOnly: boolean): Task<Result<Impact>> {
+  const { metadata, actor, node } = context;
+  const entry = undoEntry(metadata.documents, undo);
+  if (entry?.kind !== 'topic') return NO_LONGER_KEPT;
   const newer = metadata.topic(entry.subject);
-  const taken = checkOwners(context, entry, newer);
-  if (taken !== null) return { ok: false, fault: taken };
   const ofKept = { topic: entry.topic, allowance: allowanceOf(context) };
-  const kept = yield* step(context, { action: 'check', ...ofKept });
+  const kept = checkOwners(context, entry, newer) ?? (yield* topicStep(context, { action: 'check', ...ofKept }));
   if (!kept.ok) return kept;
-  const impact = newer === undefined ? NO_IMPACT : yield* impactOf(context, newer);
-  if (validateOnly) return ok(impact);
+  if (newer === undefined) {
+    if (validateOnly) return ok(NO_IMPACT);
+    const logs = yield* settledAll(context, kept.value);
+    if (!logs.ok) return logs;
+    const finished = yield* topicStep(context, { action: 'finish', ends: logs.value.map(({ end }) => end), ...ofKept });
+    return finished.ok ? ok(NO_IMPACT) : finished;
+  }
 
-  const logs = yield* untilFault(kept.value.partitions.map((log) => settled(context, log)));
-  if (!logs.ok) return logs;
-  const ends = logs.value.map(({ end }) => end);
-  const done =
-    newer === undefined
-      ? yield* step(context, { action: 'finish', ends, ...ofKept })
-      : yield* absorb(context, kept.value, newer, ends);
-  return done.ok ? ok(impact) : done;
+  const survey = new Survey(context);
+  const spans = yield* survey.measure([newer]);
+  const impact = yield* impactOf(survey, newer, spans);
+  if (entry.merge !== undefined && entry.merge.failure === undefined) return ok(impact);
+  const { next = [], copied = 0 } = entry.merge?.newer === newer.id ? entry.merge : {};
+  const total = lengthOf(spans);
+  const bytes = (yield* copyBytesOf(context, newer, spans)) * Math.max(0, 1 - copied / (total || 1));
+  const shortage = yield* checkRoom(context, kept.value, bytes);
+  if (shortage !== null) return { ok: false, fault: shortage };
+  if (validateOnly)
+    return ok({
+      ...impact,
+      notes: [
+        ...impact.notes,
+        `Copying them takes about ${showBytes(Math.ceil(bytes))} of disk space for each replica, until the undo is done.`,
+      ],
+    });
+  const merge = { node, newer: newer.id, next, copied, total };
+  const begun = yield* changeEntries(context, { action: 'update', entry: { ...entry, isApplying: true, merge } });
+  actor.send(undoKeeperAddress(node), { type: 'wake' });
+  return begun.ok ? ok(impact) : begun;
 }
 
-function* step(context: RequestContext, step: TopicUndoStep): Task<Result<Topic>> {
+/** The copy must fit without pushing out other entries. */
+function* checkRoom(context: RequestContext, { name, partitions }: Topic, bytes: number): Task<Fault | null> {
+  for (const { node, diskBytes } of yield* roomsOf(context)) {
+    const replicas = partitions.filter((log) => isStoredOn(context.metadata.cluster, log, node)).length;
+    const needed = Math.ceil((bytes * replicas) / partitions.length);
+    const room = Math.max(0, Math.floor(diskBytes));
+    if (needed > room)
+      return {
+        ...fault(
+          'DISK_FULL',
+          `the undo has to copy the new topic ${name}, which takes about ${showBytes(needed)} on node ${node}, and only ${showBytes(room)} can be spared there`,
+        ),
+        hint: 'The deleted topic is still kept. Free some disk space, or save the new messages and delete the new topic with --final.',
+      };
+  }
+  return null;
+}
+
+/** Waits until the topic is back, or the undo has failed or stands still. */
+function* outcomeOf(context: RequestContext, { id, topic }: TopicUndo, impact: Impact): Task<Result<Impact>> {
+  const { metadata } = context;
+  for (let movedAt = context.monotonic(); metadata.topic(topic) === undefined; yield* pause(context, POLL_MS)) {
+    const entry = undoEntry(metadata.documents, id);
+    if (entry === undefined && metadata.loaded) return NO_LONGER_KEPT;
+    const merge = entry?.kind === 'topic' ? entry.merge : undefined;
+    if (merge?.failure !== undefined) return { ok: false, fault: merge.failure };
+    if (merge?.waitsFor === undefined) movedAt = context.monotonic();
+    if (context.isClosing?.() || context.monotonic() > movedAt + ATTEMPTS_MS_MAX)
+      return failed('TIMED_OUT', stillUndoing(id, merge ?? {}));
+  }
+  return ok(impact);
+}
+
+export function* topicStep(context: RequestContext, step: TopicUndoStep): Task<Result<Topic>> {
   const reply = yield* catalogStep<'changed'>(context, { type: 'topicUndo', step });
   return reply.ok ? ok(reply.value.topic) : reply;
 }
 
-function* absorb(context: RequestContext, kept: Topic, newer: Topic, ends: number[]): Task<Result<Topic>> {
-  const ofKept = { topic: kept.id, allowance: allowanceOf(context) };
-  const isAlike = kept.partitions.length === newer.partitions.length;
-  const partitioner = isAlike ? undefined : yield* partitionerOf(context, kept);
-  if (partitioner?.ok === false) return partitioner;
-  const absorbed = {
-    topic: newer.id,
-    logs: newer.partitions,
-    from: ends,
-    ...(partitioner && { partitioner: partitioner.value }),
-  };
-  const target = yield* step(context, { action: 'absorb', absorbed, ...ofKept });
-  if (!target.ok) return target;
-
-  const copy = new TopicCopy(context, newer, target.value);
-  for (let round = 0; round < ROUNDS_MAX; round++) {
-    const copied = yield* copy.run();
-    if (!copied.ok) return copied;
-    if (copied.value < TAIL_OFFSETS) break;
-  }
-  const frozen = yield* step(context, { action: 'freeze', ...ofKept });
-  if (!frozen.ok) return frozen;
-  const finished = yield* finishFrozen(context, target.value, frozen.value, newer, copy);
-  if (!finished.ok) yield* step(context, { action: 'thaw', topic: newer.id, version: frozen.value.version });
-  return finished;
-}
-
-function* finishFrozen(
-  context: RequestContext,
-  kept: Topic,
-  frozen: Topic,
-  copied: Topic,
-  copy: TopicCopy,
-): Task<Result<Topic>> {
-  if (frozen.id !== copied.id || frozen.partitions.length !== copied.partitions.length)
-    return failed('VERSION_CONFLICT', `topic ${kept.name} has changed during the undo`);
-  const tail = yield* copy.run(frozen.version);
-  if (!tail.ok) return tail;
-  const ends = kept.absorbed?.from ?? [];
-  const added = yield* addParts(context, kept, frozen, ends);
-  if (!added.ok) return added;
-  const ofKept = { topic: kept.id, allowance: allowanceOf(context) };
-  return yield* step(context, { action: 'finish', ends, frozenVersion: frozen.version, ...ofKept });
-}
-
-/** A queue that has only known the newer topic continues where that topic's records begin in the kept one. */
-function* addParts(context: RequestContext, kept: Topic, newer: Topic, ends: readonly number[]): Task<Result<unknown>> {
-  const send = (log: PartitionId, command: KeptPart | { readonly topic: number }): Task<Result<QueueReply>> => {
-    const request = { call: 'queueCommand', extension: KEPT_PART_COMMAND, scope: '', command } as const;
-    return wait((resume) => askBriefly(context, log, request, resume));
-  };
-  const queues = new Map<string, KeptPart['settings']>();
-  for (const log of queueLogsInUse(context.metadata)) {
-    const listed = yield* send(log, { topic: newer.id });
-    if (!listed.ok) return listed;
-    for (const [name, settings] of (listed.value as { result: typeof queues }).result) queues.set(name, settings);
-  }
-  for (const [name, settings] of queues)
-    for (const [index, log] of kept.partitions.entries()) {
-      const ref = { name, topic: kept.id, partition: id<never>(index) };
-      const added = yield* send(coordinatorOfPartition(log), { ref, settings, start: [log, ends[index] ?? 0] });
-      if (!added.ok) return added;
-    }
-  return ok(null);
-}
-
 /** AMQP queues and MQTT sessions have had only some of the records, and do not remember how many. */
-function* impactOf(context: RequestContext, newer: Topic): Task<Impact> {
-  const survey = new Survey(context);
-  const offsets = yield* survey.addTopics([newer]);
+function* impactOf(survey: Survey, newer: Topic, spans: Measured[]): Task<Impact> {
+  const offsets = yield* survey.addTopics([newer], spans);
   const { dependents, notes } = survey.result();
   const effects = dependents.flatMap(({ unconsumed, ...consumer }) => {
     const repeated = (consumer.consumers ?? 1) * offsets - unconsumed;
@@ -255,7 +237,7 @@ function* impactOf(context: RequestContext, newer: Topic): Task<Impact> {
     deleted: 0,
     effects,
     notes: [
-      `Topic ${newer.name} was created again. Its ${messagesText(offsets)} follow the former ones, and its settings and partitions are replaced.`,
+      `Topic ${newer.name} was created again. The undo appends its ${messagesText(offsets)} to the former ones, and its settings and partitions are replaced.`,
       ...(effects.some(({ kind }) => kind === 'group')
         ? ['A running Kafka consumer can get further messages twice, until it has joined its group again.']
         : []),

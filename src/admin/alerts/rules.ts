@@ -129,6 +129,16 @@ function storeFailures(snapshot: Snapshot): Measurement {
   return { ...perNode(storeFailingSeconds)(snapshot), ...(error && { advice: `Node ${node} reports: ${error}` }) };
 }
 
+/** One alert names a few of them, because a shortage can take many. */
+function undosGivenUp({ samples, complete }: Snapshot): Measurement {
+  const actions = [...gaugesOf(samples, 'undo_given_up').keys()].map((action) => action.replace('/', ' '));
+  const advice = `The broker needed the room, and has given up: ${actions.slice(-3).join(', ')}`.slice(
+    0,
+    ERROR_CHARS_MAX,
+  );
+  return actions.length === 0 ? ofCluster(complete ? 0 : null) : { ...ofCluster(actions.length), advice };
+}
+
 /** Nodes of release 0.6.0 lack these. */
 export const NEWER_MEASURES = {
   parkedMessages: {
@@ -150,6 +160,11 @@ export const NEWER_MEASURES = {
       ),
       complete,
     }),
+  },
+  undosGivenUp: {
+    unit: 'actions that can no longer be undone; see "callboard undo list"',
+    manual: 'docs/reference/undo.md#how-long-an-action-can-be-undone',
+    read: undosGivenUp,
   },
   storeFailingSeconds: {
     unit: 'seconds of failures of the remote store',
@@ -348,6 +363,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('dead-letters', 'deadLetters', 0, 60_000, 'warning'),
   rule('queue-parked', 'parkedMessages', 0, 60_000, 'warning'),
   rule('messages-discarded', 'discardedMessages', 0, 0, 'warning'),
+  rule('undo-given-up', 'undosGivenUp', 0, 0, 'warning'),
   rule('app-near-limit', 'appLimitPercent', 80, 60_000, 'warning'),
   rule('app-full', 'appsFull', 0, 0, 'critical'),
   rule('disk-space', 'diskUsedPercent', 90, 60_000, 'critical'),

@@ -11,8 +11,8 @@ export function undoRoutes(api: Api): void {
     '/undo',
     { summary: 'List what the caller can undo, newest first', access, query: PAGE },
     async ({ session, query }) => {
-      const { entries, keepMs } = await session.call({ call: 'undo', action: 'list' });
-      return { ...page(entries, query), keepMs };
+      const { entries, keepMs, givenUp = [] } = await session.call({ call: 'undo', action: 'list' });
+      return { ...page(entries, query), keepMs, givenUp };
     },
   );
 

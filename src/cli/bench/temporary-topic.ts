@@ -32,7 +32,7 @@ export async function withTemporaryTopic(
       const { topic } = await client.admin().describeTopic(name, limits);
       if (topic.settings.protected)
         await client.admin().alterTopic(name, { ...limits, settings: { protected: false } });
-      await client.admin().deleteTopic(name, limits);
+      await client.admin().deleteTopic(name, { ...limits, final: true });
       // Kept for undo, the messages would fill the disk.
       const { undo } = client.admin();
       for (const { id, subject } of await undo.list(limits).catch(() => []))

@@ -9,7 +9,7 @@ import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, print, printResult } from '../command.ts';
 import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
-import { type DryRunOption, printOutcome, withDryRun } from '../impact.ts';
+import { type DryRunOption, FINAL, printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
 import { parsePair } from '../parse.ts';
 import { flagsOf, withSettings } from './start.ts';
@@ -57,7 +57,7 @@ function set(context: CommandContext): Command {
   ])
     .argument('<changes...>')
     .usage('[options] KEY VALUE | KEY=VALUE...');
-  return withTimeout(withDryRun(self)).action((words: string[]) => {
+  return withTimeout(withDryRun(self).option(...FINAL)).action((words: string[]) => {
     const isPair = words.length === 2 && !words[0]?.includes('=');
     const pairs = (isPair ? [words.join('=')] : words).map((word) => parsePair(word, 'setting'));
     const changes = pairs.map(([key, value]) => ({ key, value }));
@@ -70,7 +70,9 @@ function unset(context: CommandContext): Command {
     'callboard config unset log.level',
   ]).argument('<keys...>');
   const removal = (key: string): SettingChange => ({ key, value: null });
-  return withTimeout(withDryRun(self)).action((keys: string[]) => alter(self, context, keys.map(removal)));
+  return withTimeout(withDryRun(self).option(...FINAL)).action((keys: string[]) =>
+    alter(self, context, keys.map(removal)),
+  );
 }
 
 const jsonOf = ({ key, json, from, applies }: SettingValue) => ({ key, value: JSON.parse(json), from, applies });
@@ -92,13 +94,13 @@ async function show(self: Command, context: CommandContext, wanted: readonly str
 }
 
 async function alter(self: Command, context: CommandContext, changes: readonly SettingChange[]): Promise<void> {
-  const { dryRun } = self.opts<DryRunOption>();
+  const { dryRun, final } = self.opts<DryRunOption>();
   const isOfTopics = (key: string): boolean => topicDefaultOf(key) !== null;
   const mayDrop = changes.some(({ key }) => isOfTopics(key) || key === 'groups.offsetRetentionMs');
   await withTimedClient(self, context, async (client, limits) => {
     const reply = await client.operate(
       { call: 'alterSettings', changes, validateOnly: false },
-      { ...limits, dryRun },
+      { ...limits, dryRun, final },
       true,
     );
     const impact = mayDrop ? reply.impact : undefined;

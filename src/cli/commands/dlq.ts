@@ -7,6 +7,7 @@ import { ROCKETMQ_DEAD_LETTER_PREFIX } from '../../model/queues/named-queue.ts';
 import type { RequestLimits } from '../client.ts';
 import { type CommandContext, subcommand } from '../command.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
+import { FINAL } from '../impact.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
 import { parseCount, parseLimit } from '../parse.ts';
@@ -46,7 +47,9 @@ export function dlqCommand(context: CommandContext): Command {
   )
     .option('--to <topic>', 'move them to this topic instead of NAME.retry, which only native consumers read')
     .option('--rate <number>', 'messages per second');
-  const deleteCommand = withSelection(onQueue('delete', 'Discard dead letters.', ['work 0:12', 'work --all']));
+  const deleteCommand = withSelection(onQueue('delete', 'Discard dead letters.', ['work 0:12', 'work --all'])).option(
+    ...FINAL,
+  );
   return new Command('dlq')
     .description('Inspect, redrive and delete dead letters.')
     .addCommand(adminAction(context, listCommand, list))

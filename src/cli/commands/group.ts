@@ -7,6 +7,7 @@ import { clientAction } from '../client-action.ts';
 import { type CommandContext, collect, command } from '../command.ts';
 import { dependentsOf, dependentsText } from '../dependents.ts';
 import { EXIT } from '../exit.ts';
+import { FINAL } from '../impact.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, type Row, table } from '../output.ts';
 import { parseCount } from '../parse.ts';
@@ -93,6 +94,7 @@ function reset(context: CommandContext): Command {
     .requiredOption('--topic <name>', 'topic whose offsets are reset')
     .option('--partition <number>', 'reset only this partition (repeatable)', collect, [])
     .requiredOption('--to <position>', POSITION_HELP)
+    .option(...FINAL)
     .addHelpText('after', POSITION_RULES);
   return operationAction(context, self, (group: string, options: ResetOptions) => {
     const to = parsePosition(options.to, Date.now());
@@ -123,9 +125,9 @@ function resetText(parts: readonly ResetPartition[]): string {
 }
 
 function remove(context: CommandContext): Command {
-  const self = command('delete', 'Delete empty groups and their committed offsets.', [
-    'callboard group delete billing',
-  ]).argument('<groups...>');
+  const self = command('delete', 'Delete empty groups and their committed offsets.', ['callboard group delete billing'])
+    .argument('<groups...>')
+    .option(...FINAL);
   return operationAction(context, self, (groups: readonly string[]) =>
     groups.map(
       (group): OperationWork =>

@@ -10,6 +10,7 @@ import { showQuantity, TIME_UNITS } from '../../model/units.ts';
 import { type CommandContext, collect, command, subcommand } from '../command.ts';
 import { dependentsOf, dependentsText } from '../dependents.ts';
 import { usage } from '../exit.ts';
+import { FINAL } from '../impact.ts';
 import { IF_VERSION, type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
 import { POSITION_HELP, parsePosition } from '../position.ts';
@@ -85,13 +86,14 @@ export function queueCommand(context: CommandContext): Command {
     retryMessages,
   );
   addOperation(
-    onMessage('remove', 'Remove a message or job that is not running, without a record.'),
+    onMessage('remove', 'Remove a message or job that is not running, without a record.').option(...FINAL),
     endMessageWork('remove'),
   );
   addOperation(
     onQueue('clean', 'Remove the messages or jobs in one state.', '--state failed --older-than 7d')
       .addOption(new Option('--state <state>', 'the state to remove').choices(REMOVABLE_STATES).makeOptionMandatory())
-      .option('--older-than <duration>', 'only those that finished, or were added, at least this long ago'),
+      .option('--older-than <duration>', 'only those that finished, or were added, at least this long ago')
+      .option(...FINAL),
     cleanMessages,
   );
   addOperation(
@@ -107,18 +109,24 @@ export function queueCommand(context: CommandContext): Command {
   );
   add(onQueue('pause', 'Stop delivering messages.'), (name: string) => setPaused(name, true));
   add(onQueue('resume', 'Resume a paused queue.'), (name: string) => setPaused(name, false));
-  addOperation(onQueue('purge', 'Drop all messages that are not leased.'), purge);
+  addOperation(onQueue('purge', 'Drop all messages that are not leased.').option(...FINAL), purge);
   addOperation(
     onQueue('reset', 'Restart a queue at another position.', '--topic orders --to 2h')
       .requiredOption('--topic <name>', 'the topic in which to move')
-      .requiredOption('--to <position>', POSITION_HELP),
+      .requiredOption('--to <position>', POSITION_HELP)
+      .option(...FINAL),
     reset,
   );
   add(
     onQueue('unpark', 'Retry the parked poison messages.').option('--dead-letter', 'dead-letter them instead'),
     unpark,
   );
-  return addOperation(onQueue('delete', 'Delete a queue. Its topics remain.').option(...IF_VERSION), remove);
+  return addOperation(
+    onQueue('delete', 'Delete a queue. Its topics remain.')
+      .option(...IF_VERSION)
+      .option(...FINAL),
+    remove,
+  );
 }
 
 const list: AdminWork = async (admin, limits) => {

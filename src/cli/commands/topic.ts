@@ -20,6 +20,7 @@ import { canConfirm, confirm } from '../confirm.ts';
 import { dependentsOf, dependentsText, indented } from '../dependents.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { DryRunOption } from '../impact.ts';
+import { FINAL } from '../impact.ts';
 import { IF_VERSION, type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, type Row, table } from '../output.ts';
 import { type TopicOptions, topicChangeOf, withTopicOptions } from '../topic-options.ts';
@@ -94,7 +95,7 @@ function alter(context: CommandContext): Command {
     'callboard topic alter orders --partitions 16',
     'callboard topic alter orders clicks --set retentionMs=30d',
   ]).argument('<names...>');
-  self.option(...IF_VERSION);
+  self.option(...IF_VERSION).option(...FINAL);
   return operationAction(context, withTopicOptions(self), (names: string[], options: TopicOptions) => {
     const change = topicChangeOf(options);
     if (change.partitions === undefined && Object.keys(change.settings).length === 0)
@@ -122,6 +123,7 @@ function remove(context: CommandContext): Command {
   ])
     .argument('<names...>')
     .option(...IF_VERSION)
+    .option(...FINAL)
     .option('--yes', 'skip the confirmation prompt');
   return operationAction(context, self, async (names: readonly string[], { yes, dryRun }: DeleteOptions) => {
     const seen = !yes && !dryRun && canConfirm(context) ? await confirmDeletion(context, self, names) : undefined;
@@ -142,6 +144,7 @@ function remove(context: CommandContext): Command {
 /** Shows the impact of each deletion, and returns what its dry run has seen. */
 async function confirmDeletion(context: CommandContext, self: Command, names: readonly string[]) {
   const seen = new Map<string, string | undefined>();
+  const { final } = self.opts<DeleteOptions>();
   const question = (messages = 'all stored messages'): string => `Delete ${names.join(', ')} and ${messages}?`;
   const unknown = (error: Error): string => `${impactLines(impactUnknown(error))}\n${question()}`;
   const text = await withTimedClient(self, context, async (client, bounds) => {
@@ -149,7 +152,7 @@ async function confirmDeletion(context: CommandContext, self: Command, names: re
     for (const name of names) {
       const onImpact = (_impact: unknown, marks: string | undefined): void => void seen.set(name, marks);
       const found = await tryRead(bounds, (limits) =>
-        client.admin().deleteTopic(name, { ...limits, dryRun: true, onImpact }),
+        client.admin().deleteTopic(name, { ...limits, dryRun: true, final, onImpact }),
       );
       const impact = found instanceof CallboardError ? impactUnknown(found) : found;
       impacts += `${name}:${indented(impactLines(impact))}\n`;

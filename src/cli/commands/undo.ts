@@ -2,9 +2,9 @@
 
 import { Command } from 'commander';
 import { printable } from '../../base/printable.ts';
-import { minuteText } from '../../model/operations/impact-text.ts';
+import { minuteText, progressText } from '../../model/operations/impact-text.ts';
 import { showBytes, showTime } from '../../model/units.ts';
-import type { Undoable } from '../../requests/calls/undo.ts';
+import type { GivenUpUndo, Undoable } from '../../requests/calls/undo.ts';
 import { withTimedClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
@@ -26,13 +26,21 @@ export function undoCommand(context: CommandContext): Command {
 }
 
 function list(context: CommandContext): Command {
-  const self = command('list', 'List what can be undone, newest first.', ['callboard undo list']);
+  const self = command('list', 'List what can be undone, newest first, and what was given up.', [
+    'callboard undo list',
+  ]);
   return withTimeout(self).action(async () => {
-    const { entries, keepMs } = await withTimedClient(self, context, (client, limits) =>
-      client.call({ call: 'undo', action: 'list' }, limits),
-    );
+    const {
+      entries,
+      keepMs,
+      givenUp = [],
+    } = await withTimedClient(self, context, (client, limits) => client.call({ call: 'undo', action: 'list' }, limits));
     if (globalsOf(self, context).json) for (const entry of entries) print(context, true, entry, String);
-    else print(context, false, null, () => (entries.length > 0 ? table(entries.map(rowOf)) : emptyText(keepMs)));
+    else {
+      const kept = entries.length > 0 ? table(entries.map(rowOf)) : emptyText(keepMs);
+      const lost = givenUp.length > 0 ? `\n\nGiven up early, and now final:\n${table(givenUp.map(lossOf))}` : '';
+      print(context, false, null, () => kept + lost);
+    }
   });
 }
 
@@ -41,7 +49,7 @@ const emptyText = (keepMs: number): string =>
     ? `There is nothing that you can undo. An action is kept for ${showTime(keepMs)}.`
     : 'Undo is off, so every action is final. Set undo.keepMs to switch it on.';
 
-const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplying }: Undoable): Row => ({
+const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplying, progress }: Undoable): Row => ({
   id,
   action,
   subject,
@@ -49,7 +57,13 @@ const rowOf = ({ id, action, subject, user, messages, bytes, at, until, isApplyi
   'kept messages': messages,
   'kept bytes': showBytes(bytes),
   at: minuteText(at),
-  until: isApplying ? 'being undone' : minuteText(until),
+  until: `${isApplying ? 'being undone' : minuteText(until)}${progress ? ` (${progressText(progress)})` : ''}`,
+});
+
+const lossOf = ({ id, action, subject, user = '', messages, at, reason }: GivenUpUndo): Row => ({
+  ...{ id, action, subject, user, messages },
+  at: minuteText(at),
+  because: reason,
 });
 
 const changing =

@@ -9,6 +9,7 @@ import { checkName, ERASE_WITHIN_MS_MIN } from '../../model/topics/topic.ts';
 import { showTime } from '../../model/units.ts';
 import { Admin } from '../admin.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
+import { keptIfPossible } from '../operation.ts';
 import { duration } from '../options.ts';
 import { ensureJobTopic } from '../queue/ensure-topic.ts';
 import { differing, reportChanges, withDefaults } from '../queue/settings-change.ts';
@@ -147,13 +148,14 @@ export class Setup {
     if (this.#resultsMs !== undefined) await this.#keepResults(admin, this.#resultsMs);
     const eraseWithinMs = this.#eraseWithinMs;
     if (eraseWithinMs !== undefined && (await topics.refresh(name)).settings.eraseWithinMs !== eraseWithinMs)
-      await admin.alterTopic(name, { settings: { eraseWithinMs } });
+      await keptIfPossible((how) => admin.alterTopic(name, { ...how, settings: { eraseWithinMs } }));
     return definition;
   }
 
   async #keepResults(admin: Admin, retentionMs: number): Promise<void> {
     const { name, settings } = await this.#host.topics.refresh(resultsTopicOf(this.#name));
     const segmentMs = Math.max(SEGMENT_MS_MIN, Math.ceil(retentionMs / SEGMENTS_PER_RETENTION));
-    if (settings.retentionMs !== retentionMs) await admin.alterTopic(name, { settings: { retentionMs, segmentMs } });
+    if (settings.retentionMs !== retentionMs)
+      await keptIfPossible((how) => admin.alterTopic(name, { ...how, settings: { retentionMs, segmentMs } }));
   }
 }

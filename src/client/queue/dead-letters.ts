@@ -209,26 +209,27 @@ export class DeadLetters {
     const found = operation.isDryRun
       ? await this.#count(name, options, operation)
       : exactly(await this.#delete(name, options, operation));
-    if (operation.isDryRun) await this.#checkDeletion(name, options);
+    if (operation.isDryRun) await this.#checkDeletion(name, options, operation);
     if (this.#within) return found.count;
     const consumer = options.onImpact && (await this.#consumerOf(name, options));
     if (consumer) operation.finish(() => dropping(consumer, found.count, ...boundNotes(found)));
     return found.count;
   }
 
-  /** The broker refuses a request for no dead letter if their queue is protected. */
-  async #checkDeletion(name: string, options: DeadLetterSelection): Promise<void> {
+  /** The broker refuses a request for no dead letter if their queue is protected, or they could not be kept. */
+  async #checkDeletion(name: string, options: DeadLetterSelection, operation: Operation): Promise<void> {
     const [part] = options.ids === undefined ? await this.#partitions(name, options) : [];
     if (part === undefined) return;
     await this.#connection.call({ call: 'declareQueue', queue: part.queue }, options);
-    await this.#connection.call(
+    await operation.call(
       { call: 'removeMessages', queue: part.queue, positions: [], validateOnly: true },
-      options,
+      undefined,
+      true,
     );
   }
 
   async #delete(name: string, options: DeadLetterSelection, operation: Operation): Promise<number> {
-    await this.#checkDeletion(name, options);
+    await this.#checkDeletion(name, options, operation);
     const isProtected = options.ids !== undefined && (await this.#definition(name, options)).settings.protected;
     let count = 0;
     for await (const { queue, letters } of this.#pages(name, options, isProtected ? 1 : PAGE_MESSAGES))

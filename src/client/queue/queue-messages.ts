@@ -326,10 +326,10 @@ export class QueueMessages {
     const { view } = selection;
     const areResults = state === 'completed' || state === 'cancelled';
     const [part] = areResults ? [] : await view.parts();
-    // The broker refuses this for a protected queue.
-    if (part) await view.call({ call: 'removeMessages', queue: part.queue, positions: [], validateOnly: true });
     const operation = new Operation(this.#connection, options, this.#keeps);
     view.operation = operation;
+    // The broker refuses this if the queue is protected, or its messages could not be kept.
+    if (part) await view.call({ call: 'removeMessages', queue: part.queue, positions: [], validateOnly: true });
     operation.saw('time', view.now);
     // A message can also enter the state later, or bring an earlier timestamp.
     const shown = seenAt(options.seen, 'count');

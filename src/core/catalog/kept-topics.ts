@@ -47,6 +47,7 @@ export function giveUpDerived(catalog: Catalog, name: string): CatalogRecord[] {
   return giveUp(
     catalog,
     [...catalog.keptTopics()].flatMap((topic) => (names.includes(topic.name) ? (topic.kept as string) : [])),
+    `topic ${name} has eraseWithinMs`,
   );
 }
 

@@ -6,7 +6,7 @@ import { checkShare } from '../../model/budgets/usage.ts';
 import { type Fault, fault, ok, type Result } from '../../model/faults.ts';
 import { MIB, PARTITIONS_MAX, TOPICS_MAX } from '../../model/limits.ts';
 import { type HeapRoom, metadataBytes } from '../../model/metadata/heap-size.ts';
-import { UNDO_DOCUMENTS, undoEntry } from '../../model/operations/undo.ts';
+import { inOrderOfLoss, UNDO_DOCUMENTS, type UndoEntry, undoEntries } from '../../model/operations/undo.ts';
 import type { Catalog } from './catalog.ts';
 import type { CatalogRecord } from './record.ts';
 import { giveUp } from './undo.ts';
@@ -18,7 +18,7 @@ export interface Fitted {
 }
 
 /**
- * Adds the records that give up as few kept topics as `check` needs, oldest first. If it fails without any of them, they
+ * Adds the records that give up as few kept topics as `check` needs. If it fails without any of them, they
  * all stay.
  */
 export function makeRoom(
@@ -31,19 +31,22 @@ export function makeRoom(
   const { documents } = catalog.shared;
   // A decision may have only one record of a namespace.
   const writesEntries = records.some((record) => record.type === 'documents' && record.namespace === UNDO_DOCUMENTS);
-  const kept = [...catalog.keptTopics()].filter(({ kept = '' }) => !undoEntry(documents, kept)?.isApplying);
+  const partitionsOf = (entry: UndoEntry): number =>
+    entry.kind === 'topic' ? (catalog.storedTopic(entry.topic)?.partitions.length ?? 0) : 0;
+  const kept = [...inOrderOfLoss(undoEntries(documents).values(), partitionsOf)];
   if (writesEntries || kept.length === 0) return { ok: false, fault: refusal };
   const without = (count: number): CatalogRecord[] => [
     ...giveUp(
       catalog,
-      kept.slice(0, count).map((topic) => topic.kept as string),
+      kept.slice(0, count).map(({ id }) => id),
+      'new topics or definitions needed the room',
     ),
     ...records,
   ];
   const remaining = check(without(kept.length));
   if (remaining !== null) return { ok: false, fault: remaining };
   const count = partitionPoint(kept.length, (tried) => check(without(tried)) !== null);
-  return ok({ records: without(count), givenUp: kept.slice(0, count).map(({ name }) => name) });
+  return ok({ records: without(count), givenUp: kept.slice(0, count).map(({ subject }) => subject) });
 }
 
 export function checkMetadataRoom(

@@ -1,9 +1,13 @@
 /** Decides the catalog records that store and give up the entries of what can be undone. */
-import { appendTo } from '../../base/collections.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
+import { supports } from '../../model/features.ts';
 import { MIB } from '../../model/limits.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import {
+  GIVEN_UP_DOCUMENTS,
+  type GivenUp,
+  givenUpEntries,
+  inOrderOfLoss,
   type QueueShare,
   type QueueUndo,
   UNDO_DOCUMENTS,
@@ -17,6 +21,8 @@ import type { CatalogRecord } from './record.ts';
 
 /** Half of the entries' pool, so that the pool never refuses an entry that fits a document. */
 const ENTRIES_CHARS_MAX = 4 * MIB;
+/** How many entries stay listed after they were given up. */
+const GIVEN_UP_MAX = 100;
 
 export type UndoStep =
   /** Stores an entry. A repeat leaves the stored one as it is. */
@@ -33,14 +39,18 @@ export type UndoStep =
     }
   /** Deletes the entry of a queue's undo that has asked this many coordinators. It fails if another has joined since. */
   | { readonly action: 'finish'; readonly id: string; readonly shares: number }
-  /** Gives entries up, and ignores unknown ids. Only `force` removes one that is being applied. */
-  | { readonly action: 'forget'; readonly ids: readonly string[]; readonly force?: boolean };
+  /**
+   * Gives entries up, and ignores unknown ids. Only `force` removes one that is being applied. With a `reason`, they stay
+   * listed as given up. Without one, that listing ends too.
+   */
+  | { readonly action: 'forget'; readonly ids: readonly string[]; readonly force?: boolean; readonly reason?: string };
 
 export function decideUndoStep(catalog: Catalog, step: UndoStep): Result<CatalogRecord[]> {
   const { documents } = catalog.shared;
   if (step.action === 'forget') {
     const ids = step.ids.filter((id) => step.force || !undoEntry(documents, id)?.isApplying);
-    return ok(giveUp(catalog, ids));
+    const listed = step.reason === undefined ? ids.filter((id) => documents.get(GIVEN_UP_DOCUMENTS, id)) : [];
+    return ok([...giveUp(catalog, ids, step.reason), ...writeGivenUp(catalog, listed.map(deletionOf))]);
   }
   if (step.action === 'finish') {
     const entry = undoEntry(documents, step.id);
@@ -81,15 +91,42 @@ export function keepForUndo(catalog: Catalog, entry: UndoEntry): Result<CatalogR
   const ids = beyondBounds(catalog, entry.id, json.length);
   const stored = documents.decide(UNDO_DOCUMENTS, [...ids.map(deletionOf), { key: entry.id, json }]);
   if (!stored.ok) return stored;
-  return ok([stored.value, ...releasesOf(catalog, ids)]);
+  return ok([stored.value, ...listGivenUp(catalog, ids, 'there were too many entries'), ...releasesOf(catalog, ids)]);
 }
 
-/** The records that delete entries, and release what the catalog keeps for them. */
-export function giveUp(catalog: Catalog, ids: readonly string[]): CatalogRecord[] {
+/**
+ * The records that delete entries, and release what the catalog keeps for them.
+ * @param reason why the broker gives them up before their time.
+ */
+export function giveUp(catalog: Catalog, ids: readonly string[], reason?: string): CatalogRecord[] {
   const { documents } = catalog.shared;
   const stored = [...new Set(ids)].filter((id) => undoEntry(documents, id) !== undefined);
   const deleted = documents.decide(UNDO_DOCUMENTS, stored.map(deletionOf));
-  return stored.length > 0 && deleted.ok ? [deleted.value, ...releasesOf(catalog, stored)] : [];
+  if (stored.length === 0 || !deleted.ok) return [];
+  return [deleted.value, ...(reason ? listGivenUp(catalog, stored, reason) : []), ...releasesOf(catalog, stored)];
+}
+
+function listGivenUp(catalog: Catalog, ids: readonly string[], reason: string): CatalogRecord[] {
+  const { documents, cluster } = catalog.shared;
+  if (ids.length === 0 || !supports(cluster, 'safeDefaults')) return [];
+  const added = ids.map((id): GivenUp => {
+    const { action, subject, at, user, messages, bytes } = undoEntry(documents, id) as UndoEntry;
+    return { id, action, subject, at, ...(user !== undefined && { user }), messages, bytes, reason };
+  });
+  const all = [...givenUpEntries(documents), ...added];
+  const excess = [...inOrderOfLoss(all, () => 1)].slice(0, Math.max(0, all.length - GIVEN_UP_MAX));
+  const written = added
+    .filter((one) => !excess.includes(one))
+    .map((one) => ({ key: one.id, json: JSON.stringify(one) }));
+  return writeGivenUp(catalog, [
+    ...written,
+    ...excess.filter((one) => !added.includes(one)).map(({ id }) => deletionOf(id)),
+  ]);
+}
+
+function writeGivenUp({ shared: { documents } }: Catalog, writes: readonly DocumentWrite[]): CatalogRecord[] {
+  const record = documents.decide(GIVEN_UP_DOCUMENTS, writes);
+  return writes.length > 0 && record.ok ? [record.value] : [];
 }
 
 const deletionOf = (key: string): DocumentWrite => ({ key, json: null });
@@ -103,7 +140,7 @@ function releasesOf(catalog: Catalog, ids: readonly string[]): CatalogRecord[] {
   });
 }
 
-/** The user with the most entries loses the oldest, so that one user's test suite does not push out those of others. */
+/** The entries that have to go before one of this size is stored. */
 function beyondBounds({ shared: { documents } }: Catalog, id: string, chars: number): string[] {
   const entries = undoEntries(documents);
   const charsOf = (key: string): number => documents.get(UNDO_DOCUMENTS, key)?.json.length ?? 0;
@@ -111,16 +148,12 @@ function beyondBounds({ shared: { documents } }: Catalog, id: string, chars: num
   let size = documents.charsOfPool('undo') + chars - charsOf(id);
   const isBeyond = (): boolean => count > UNDO_ENTRIES_MAX || size > ENTRIES_CHARS_MAX;
   if (!isBeyond()) return [];
-  const idsByUser = new Map<string | undefined, string[]>();
-  for (const entry of entries.values())
-    if (!entry.isApplying && entry.id !== id) appendTo(idsByUser, entry.user, entry.id);
   const given: string[] = [];
-  while (isBeyond()) {
-    const oldest = [...idsByUser.values()].reduce((most, ids) => (ids.length > most.length ? ids : most), []).shift();
-    if (oldest === undefined) break;
-    given.push(oldest);
+  for (const oldest of inOrderOfLoss(entries.values(), (entry) => Number(entry.id !== id))) {
+    if (!isBeyond()) break;
+    given.push(oldest.id);
     count--;
-    size -= charsOf(oldest);
+    size -= charsOf(oldest.id);
   }
   return given;
 }

@@ -35,6 +35,8 @@ export function servesConsumers(batch: Uint8Array): boolean {
 
 /** A shard's view of the disk, which its janitor updates. It outlives the shard's actors. */
 export class FreeSpace {
+  /** What can be written before undo entries are given up. Negative during a shortage. */
+  roomBytes = Number.POSITIVE_INFINITY;
   readonly #metadata: ShardMetadata;
   #refusal: Fault | null = null;
   /** Moves stop when the free space is down to this. */

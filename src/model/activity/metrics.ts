@@ -24,6 +24,10 @@ export const METRICS = {
   ),
   topic_remote_bytes: gauge(['topic', 'kind'], 'Size of the tier or the archive in the remote store.'),
   topic_remote_backlog_bytes: gauge(['topic'], 'Local bytes that are waiting for upload.'),
+  undo_given_up: gauge(
+    ['action', 'subject'],
+    'Undo entries that were given up before their time, while they are listed.',
+  ),
   protocol_connections: gauge(['protocol'], 'Open connections.'),
   protocol_enqueued_messages: counter(['protocol'], 'Messages received from clients, including rejected ones.'),
   protocol_enqueued_bytes: counter(['protocol'], 'Message bytes received from clients.'),

@@ -93,6 +93,7 @@ export const CODES_BY_SECTION: Readonly<Record<ManualSection, readonly string[]>
   'docs/reference/connectors.md#definition': ['UNKNOWN_CONNECTOR', 'INVALID_CONNECTOR'],
   'docs/reference/mirrors.md#commands': ['UNKNOWN_MIRROR'],
   'docs/reference/undo.md#how-long-an-action-can-be-undone': ['UNKNOWN_UNDO'],
+  'docs/reference/undo.md#an-action-that-cannot-be-kept': ['UNDO_UNAVAILABLE'],
   'docs/guides/export-apply.md#the-file': ['INVALID_CONFIGURATION'],
   // nodes
   'docs/guides/cluster.md#how-a-cluster-works': [

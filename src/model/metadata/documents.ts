@@ -107,9 +107,8 @@ function poolOf(namespace: string, key: string): Pool {
     return namespace;
   if (namespace.startsWith('remote-')) return 'remote logs';
   if (namespace.startsWith('plugin-')) return 'plugin state';
-  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups', 'formats', 'apps', 'undo-default'].includes(
-    namespace,
-  )
+  if (namespace.startsWith('undo-')) return 'node state';
+  return ['actors-in-use', 'disabled-plugins', 'alerts', 'backups', 'formats', 'apps'].includes(namespace)
     ? 'node state'
     : 'queues and groups';
 }

@@ -22,6 +22,12 @@ export interface ReplicaReport {
 export const isAlive = (cluster: ClusterState, node: NodeId | null | undefined): node is NodeId =>
   cluster.nodes.get(node as NodeId)?.alive === true;
 
+/** Always true on a standalone node. */
+export function isStoredOn(cluster: ClusterState, partition: PartitionId, node: NodeId): boolean {
+  const group = cluster.groupOf(partition);
+  return group === undefined || nodesOf(group).includes(node);
+}
+
 export const liveNode = (cluster: ClusterState, node: NodeId | null | undefined): number =>
   isAlive(cluster, node) ? node : NO_NODE;
 

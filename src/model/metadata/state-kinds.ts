@@ -223,7 +223,14 @@ export const STATE_KINDS = {
     ...OF_SITE,
     ...UNDECLARED,
   },
-  undo: { title: 'What is kept for undo', documents: [['undo', '']], ...LOCAL },
+  undo: {
+    title: 'What is kept for undo, and what was given up',
+    documents: [
+      ['undo', ''],
+      ['undo-given-up', ''],
+    ],
+    ...LOCAL,
+  },
   lastUse: { title: 'The last uses of topics', documents: [['last-uses', '']], ...LOCAL, prune: 'with its topic' },
   condition: {
     title: "Firing alerts, running backups, and RocketMQ's statistics",

@@ -49,6 +49,19 @@ export const minuteText = (at: number): string =>
 export const undoLines = ({ undo }: Pick<Impact, 'undo'>): string[] =>
   undo === undefined ? [] : [`To take it back before ${minuteText(undo.until)}: callboard undo apply ${undo.id}`];
 
+interface UndoProgress {
+  readonly copied?: number;
+  readonly total?: number;
+  readonly waitsFor?: string | undefined;
+}
+
+/** Such as `40 of 100 messages copied`. */
+export const progressText = ({ copied = 0, total = 0, waitsFor }: UndoProgress): string =>
+  `${numberText(copied)} of ${messagesText(total)} copied${waitsFor ? `, held up because ${printable(waitsFor)}` : ''}`;
+
+export const stillUndoing = (id: string, progress: UndoProgress): string =>
+  `the undo is not done yet (${progressText(progress)}); it goes on in the broker, and "callboard undo apply ${id}" waits for it again`;
+
 export function impactLines(impact: Impact): string[] {
   const { deleted, effects, notes } = impact;
   const lines = [...(deleted > 0 ? [`Deletes ${messagesText(deleted)}.`] : []), ...effects.map(effectLine), ...notes];

@@ -3,16 +3,18 @@
  * records or a purged queue. Whatever keeps such a thing releases it once the entry is gone.
  */
 
+import { groupBy } from '../../base/collections.ts';
 import type { Fault } from '../faults.ts';
 import type { GroupLimits } from '../groups/group-limits.ts';
-import type { PartitionIndex, TopicId } from '../ids.ts';
-import type { Documents } from '../metadata/documents.ts';
+import type { NodeId, PartitionIndex, TopicId } from '../ids.ts';
+import { type Documents, parsedDocument } from '../metadata/documents.ts';
 import type { QueueDefinition } from '../queues/named-queue.ts';
 import type { TopicSettings } from '../topics/topic.ts';
 import type { DefaultsChange } from '../topics/topic-defaults.ts';
 import type { Effect } from './impact.ts';
 
 export const UNDO_DOCUMENTS = 'undo';
+export const GIVEN_UP_DOCUMENTS = 'undo-given-up';
 export const UNDO_ENTRIES_MAX = 1_000;
 /** The default of `undo.keepMs`. */
 export const UNDO_KEEP_MS = 86_400_000;
@@ -33,7 +35,27 @@ export interface UndoBase {
   /** Keeps the entry for less than `undo.keepMs`, as `eraseWithinMs` demands. */
   readonly keepMsMax?: number;
   /** An undo has begun that must be finished, so the entry is never given up. */
-  readonly isApplying?: true;
+  readonly isApplying?: true | undefined;
+}
+
+/** Stands for an entry that the broker has given up early, until that would have expired. */
+export interface GivenUp extends UndoBase {
+  readonly reason: string;
+}
+
+/** The state of an undo that appends the records of a newer topic to the kept one. */
+export interface Merge {
+  /** The node whose undo keeper does the work. */
+  readonly node: NodeId;
+  /** The newer topic, and the next offset to copy from each of its partitions. */
+  readonly newer: TopicId;
+  readonly next: readonly number[];
+  readonly copied: number;
+  readonly total: number;
+  /** Why the last attempt has failed, if another follows. */
+  readonly waitsFor?: string | undefined;
+  /** Why the undo has stopped. */
+  readonly failure?: Fault | undefined;
 }
 
 export interface TopicUndo extends UndoBase {
@@ -41,6 +63,7 @@ export interface TopicUndo extends UndoBase {
   readonly topic: TopicId;
   /** The version of the accounts and rules at the deletion. A right that was granted later does not open the topic. */
   readonly rightsVersion: number;
+  readonly merge?: Merge;
 }
 
 /** An emptied topic has an entry like that of a shortened retention, with this action. */
@@ -130,4 +153,33 @@ export function undoEntries(documents: Documents): ReadonlyMap<string, UndoEntry
 export const undoEntry = (documents: Documents, id: string): UndoEntry | undefined => undoEntries(documents).get(id);
 
 /** For how long after its action an entry is kept. */
-export const lifetimeOf = ({ keepMsMax }: UndoEntry, keepMs: number): number => Math.min(keepMs, keepMsMax ?? keepMs);
+export const lifetimeOf = ({ keepMsMax }: UndoBase, keepMs: number): number => Math.min(keepMs, keepMsMax ?? keepMs);
+
+/** In the order in which they were given up. */
+export const givenUpEntries = (documents: Documents): GivenUp[] =>
+  documents.list(GIVEN_UP_DOCUMENTS).map((document) => parsedDocument(document) as GivenUp);
+
+/**
+ * The order in which entries are given up: each time the oldest of the user who holds the most, so that one user's test
+ * suite does not push out the entries of others. It leaves out those that weigh nothing or are being applied.
+ * @param entries oldest first.
+ * @param spared the weight that each user may keep.
+ */
+export function* inOrderOfLoss<Entry extends UndoBase>(
+  entries: Iterable<Entry>,
+  weightOf: (entry: Entry) => number,
+  spared = 0,
+): Generator<Entry> {
+  const candidates = [...entries].filter((entry) => !entry.isApplying && weightOf(entry) > 0);
+  const holders = [...groupBy(candidates, ({ user }) => user).values()].map((own) => ({
+    own: own as Entry[],
+    weight: own.reduce((sum, entry) => sum + weightOf(entry), 0),
+  }));
+  for (let left = candidates.length; left > 0; left--) {
+    const largest = holders.reduce((most, one) => (one.weight > most.weight ? one : most));
+    const oldest = largest.weight > spared ? largest.own.shift() : undefined;
+    if (oldest === undefined) return;
+    largest.weight = largest.own.length === 0 ? 0 : largest.weight - weightOf(oldest);
+    yield oldest;
+  }
+}

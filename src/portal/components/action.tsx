@@ -1,6 +1,6 @@
 /** A button that opens a dialog to collect input, preview the effect and confirm a change. */
 import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { refresh } from '../api.ts';
+import { RequestError, refresh, withoutUndo } from '../api.ts';
 import { ImpactPreview, type Previewed } from './impact.tsx';
 import { type Content, Problem } from './layout.tsx';
 
@@ -123,6 +123,7 @@ function Dialog({
   const [{ busy, error }, setStatus] = useState<{ busy?: boolean; error?: Error }>({});
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const needsPreview = preview !== undefined && previewed?.values !== values;
+  const lacksUndo = error instanceof RequestError && error.code === 'UNDO_UNAVAILABLE';
 
   async function submit(): Promise<void> {
     if (needsPreview) return setPreviewed({ values, content: await preview(values) });
@@ -135,7 +136,7 @@ function Dialog({
   function onSubmit(event: Event): void {
     event.preventDefault();
     setStatus({ busy: true });
-    submit().then(
+    (lacksUndo ? withoutUndo(submit) : submit()).then(
       () => setStatus({}),
       (error) => setStatus({ error }),
     );
@@ -186,6 +187,7 @@ function Dialog({
             disabled={busy || typed !== (confirm ?? '')}
           >
             {needsPreview ? 'Preview' : label.replace(/^Edit$/, 'Save')}
+            {lacksUndo && ' without undo'}
           </button>
         </div>
       </form>

@@ -1,9 +1,9 @@
 /** What can be undone: the list, and the offer that follows an action. */
 import { useEffect, useState } from 'preact/hooks';
 import type { Impact } from '../../model/operations/impact.ts';
-import { impactLines } from '../../model/operations/impact-text.ts';
+import { impactLines, progressText } from '../../model/operations/impact-text.ts';
 import { showTime } from '../../model/units.ts';
-import type { Undoable } from '../../requests/calls/undo.ts';
+import type { GivenUpUndo, Undoable } from '../../requests/calls/undo.ts';
 import { dryRun, onUndoable, path, previewed, request, useApi, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Empty, Links, Page } from '../components/layout.tsx';
@@ -69,7 +69,7 @@ export function UndoOffer() {
 
 export function UndoPage() {
   const [impact, setImpact] = useState<Impact>();
-  const keepMs = useApi<{ keepMs: number }>('/undo?limit=1', 10_000).data?.keepMs;
+  const { keepMs, givenUp = [] } = useApi<{ keepMs: number; givenUp: GivenUpUndo[] }>('/undo?limit=1').data ?? {};
   const actions = (entry: Undoable) => (
     <>
       <Undo entry={entry} onDone={setImpact} />
@@ -91,6 +91,18 @@ export function UndoPage() {
           <Outcome impact={impact} />
         </div>
       )}
+      {givenUp.map((entry) => (
+        <div key={entry.id} class="notice warn with-action">
+          <span>
+            {titleOf(entry)} of {time(entry.at)} can no longer be undone, because {entry.reason}.
+          </span>
+          <Action
+            label="Dismiss"
+            title={`Dismiss ${titleOf(entry)}`}
+            run={() => request('DELETE', path`/undo/${entry.id}`)}
+          />
+        </div>
+      ))}
       <PagedTable<Undoable>
         url="/undo"
         noun="actions"
@@ -112,6 +124,7 @@ export function UndoPage() {
           ['Size', (entry) => bytes(entry.bytes), 'number', 'bytes'],
           ['Time', ({ at }) => time(at), '', 'at'],
           ['Kept until', (one) => (one.isApplying ? <Badge tone="warn">being undone</Badge> : time(one.until))],
+          ['Progress', ({ progress }) => progress && progressText(progress)],
           ['', actions, 'actions'],
         ]}
       />

@@ -4,7 +4,7 @@ import { loginOnly } from '../needs.ts';
 import { undoId } from '../shapes/impact.ts';
 import { anyString, flag, list, natural, oneOf, optional, structOf, type TypeOf } from '../shapes/shape.ts';
 
-const undoable = structOf({
+const common = {
   /** The argument of `apply` and `forget`. */
   id: anyString,
   /** The command that would be taken back, such as `topic delete` or `queue purge`. */
@@ -21,9 +21,18 @@ const undoable = structOf({
   messages: natural(),
   /** An estimate of the disk space that is kept, for one replica. */
   bytes: natural(),
-  /** An undo was interrupted, and has to be repeated. */
+};
+
+const undoable = structOf({
+  ...common,
+  /** Its undo has begun, so the entry does not expire and is not given up. */
   isApplying: optional(flag),
+  /** Of an undo that copies a newer topic: its messages, and why the undo is held up or has stopped. */
+  progress: optional(structOf({ copied: natural(), total: natural(), waitsFor: optional(anyString) })),
 });
+const givenUp = structOf({ ...common, /** Why the broker needed the room. */ reason: anyString });
+/** An entry that the broker has given up before its time. It is listed until it would have expired. */
+export interface GivenUpUndo extends TypeOf<typeof givenUp> {}
 /** A deletion, purge, reset or shortened retention that can be taken back. */
 export interface Undoable extends TypeOf<typeof undoable> {}
 
@@ -50,6 +59,8 @@ export const undoCalls = {
       keepMs: natural(),
       /** Newest first. For `apply` and `forget`, the one entry as it was. */
       entries: list<Undoable>(undoable, 10_000),
+      /** The entries that were given up early, newest first. */
+      givenUp: optional(list<GivenUpUndo>(givenUp, 10_000)),
       offered: optional(anyString),
     },
   }),

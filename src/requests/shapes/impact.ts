@@ -1,7 +1,7 @@
 /** The fields that all destructive calls have. */
 import { CONSUMER_KINDS, type Effect, type Impact, SEEN_CHARS_MAX } from '../../model/operations/impact.ts';
 import { validateOnly } from './common.ts';
-import { anyString, internal, list, natural, oneOf, optional, struct, structOf, text } from './shape.ts';
+import { anyString, flag, internal, list, natural, oneOf, optional, struct, structOf, text } from './shape.ts';
 
 export const ENTRIES_MAX = 10_000;
 
@@ -21,6 +21,8 @@ export const destructiveRequest = {
   undo: optional(undoId),
   /** From the reply to a dry run. The request then drops no more than that has shown. */
   seen: optional(text(1, SEEN_CHARS_MAX)),
+  /** Keeps nothing for an undo. Without it, a request is refused if the broker has no room to keep what it removes. */
+  final: optional(flag),
   /** Set by a protocol for the normal work of an application, which is neither counted nor kept. */
   isRoutine: internal<true>(),
 };

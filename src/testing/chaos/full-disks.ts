@@ -43,8 +43,8 @@ export async function checkFullDisks(
     await steps.run('looking up a job on full disks', () =>
       steps.until(async () => (await jobs.get('first-0'))?.state === 'completed'),
     );
-    await steps.run('purging a queue on full disks', () => admin.queues.purge(name));
-    await steps.run('deleting a topic on full disks', () => admin.deleteTopic(`${name}-unwanted`));
+    await steps.run('purging a queue on full disks', () => admin.queues.purge(name, { final: true }));
+    await steps.run('deleting a topic on full disks', () => admin.deleteTopic(`${name}-unwanted`, { final: true }));
     const before = added;
     await makeRoom();
     await steps.run('adding jobs after full disks', async () => {

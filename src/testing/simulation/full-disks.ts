@@ -116,9 +116,14 @@ export function* partitionUser(cluster: SimulatedCluster): Task<DiskUser> {
         hasNoFault,
       );
       begin('alterTopic');
-      yield* cluster.call(client, { call: 'alterTopic', name: topic.name, settings: { retentionMs: 60_000 } });
+      yield* cluster.call(client, {
+        call: 'alterTopic',
+        name: topic.name,
+        settings: { retentionMs: 60_000 },
+        final: true,
+      });
       begin('deleteTopic');
-      yield* cluster.call(client, { call: 'deleteTopic', name: 'unwanted' });
+      yield* cluster.call(client, { call: 'deleteTopic', name: 'unwanted', final: true });
     },
   };
 }

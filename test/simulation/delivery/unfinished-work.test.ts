@@ -196,7 +196,7 @@ test.serial("a deleted group's former offsets hold records for its undo, until t
     yield* site.cluster.sleep(LATER_MS);
     t.is(yield* site.stored(topic), 5);
     const { entries } = yield* site.call({ call: 'undo', action: 'list' });
-    yield* site.call({ call: 'undo', action: 'forget', id: entries[0]?.id });
+    yield* site.call({ call: 'undo', action: 'forget', id: entries[0]?.id ?? '' });
     yield* site.cluster.sleep(LATER_MS);
     t.is(yield* site.stored(topic), 0);
   });

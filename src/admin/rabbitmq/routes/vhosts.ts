@@ -1,5 +1,7 @@
 /** The routes of virtual hosts and their policies. */
+
 import { CallboardError } from '../../../client/errors.ts';
+import { keptIfPossible } from '../../../client/operation.ts';
 import { isTopicOf } from '../../../model/amqp/mapping.ts';
 import { amqpConnections, disconnect } from '../../amqp-connections.ts';
 import type { Broker } from '../../broker.ts';
@@ -30,7 +32,7 @@ async function deleteTopicOf(broker: Broker, vhost: string, topic: string): Prom
   if (found === undefined || !isTopicOf(vhost, found.settings)) return;
   await using client = await broker.host.connect();
   try {
-    await client.admin().deleteTopic(topic);
+    await keptIfPossible((options) => client.admin().deleteTopic(topic, options));
   } catch (error) {
     if (!(error instanceof CallboardError && error.code === 'UNKNOWN_TOPIC')) throw error;
   }
