@@ -17,7 +17,7 @@ export function planReset(topicPartitions: readonly TopicPartition[], topics: Gr
   // Resolve partition ids now, because topics may change before the responses arrive.
   const targets = topicPartitions.map(({ topic, partition, to }) => {
     const partitionId = topics.partition(topic, partition);
-    if (partitionId === undefined) return unknownPartition(topic, topics.byId(topic));
+    if (partitionId === undefined) return unknownPartition(topics.byId(topic));
     return queries.push({ partition: partitionId, ask: questionFor(to) }) - 1;
   });
   /** The record is null if no offset could be resolved. */

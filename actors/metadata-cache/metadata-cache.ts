@@ -7,7 +7,7 @@
 import type { Actor, Address, Context, Down } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/base/assert.ts';
 import { quoteShort } from '../../src/base/text.ts';
-import { type FaultCode, fault, type Result } from '../../src/model/faults.ts';
+import { type FaultCode, fault, type Result, TOPIC_GONE } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { NodeSettings } from '../../src/model/metadata/live-settings.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -200,7 +200,8 @@ class MetadataCache implements Actor<Inbox> {
         'UNAVAILABLE',
         `topic ${shown(message.topic)} is not known yet; the node is joining the cluster`,
       );
-    else if (typeof message.topic === 'number' || !message.create)
+    else if (typeof message.topic === 'number') this.#refuse(message, from, 'UNKNOWN_TOPIC', TOPIC_GONE.message);
+    else if (!message.create)
       this.#refuse(message, from, 'UNKNOWN_TOPIC', `topic ${shown(message.topic)} does not exist`);
     else if (!this.#init.autoCreate)
       this.#refuse(

@@ -387,13 +387,13 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     if (isKept === this.#isKept) return;
     this.#isKept = isKept;
     this.#init.partitionMemory.reattribute(this.#partition);
-    if (isKept) this.#parts?.reads.refuseWatches(unknown(this.#partition));
+    if (isKept) this.#parts?.reads.refuseWatches(DELETED);
   }
 
   /** A kept topic takes the markers of open transactions, and what the broker still owes it. */
   #keptRefusal(message: PartitionRequest): Fault | null {
     const isOfClient = message.type === 'append' && !isBrokerProducer(readProducerId(message.bytes)) && !message.undo;
-    return isOfClient || message.type === 'watch' || message.type === 'trim' ? unknown(this.#partition) : null;
+    return isOfClient || message.type === 'watch' || message.type === 'trim' ? DELETED : null;
   }
 
   #openInMemory(log: PartitionLog): void {
@@ -490,10 +490,10 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
     this.#state = 'gone';
     this.#init.memoryEnds.delete(this.#partition);
     this.#init.partitionMemory.delete(this.#partition);
-    for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, unknown(this.#partition));
-    this.#replica?.close(unknown(this.#partition));
-    this.#parts?.appends.refuseAll(unknown(this.#partition));
-    this.#parts?.maintenance.refuseAll(unknown(this.#partition));
+    for (const { message, from } of this.#startupQueue.take()) this.#refuse(message, from, DELETED);
+    this.#replica?.close(DELETED);
+    this.#parts?.appends.refuseAll(DELETED);
+    this.#parts?.maintenance.refuseAll(DELETED);
     this.#parts?.maintenance.compaction.stop();
     this.#claim.release(Number.POSITIVE_INFINITY);
     this.#packing?.abandon();
@@ -520,7 +520,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
 
   #request(message: PartitionRequest, from: Address): void {
     this.#parts?.maintenance.used();
-    if (this.#state === 'gone') this.#refuse(message, from, unknown(this.#partition));
+    if (this.#state === 'gone') this.#refuse(message, from, DELETED);
     else if (this.#state === 'surplus')
       this.#refuse(message, from, this.#init.partitionMemory.refusal(this.#partition));
     else if (message.type === 'trim' && this.#isPinned)
@@ -736,8 +736,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
   }
 }
 
-const unknown = (partition: PartitionId): Fault =>
-  fault('UNKNOWN_PARTITION', `the topic of partition ${partition} was deleted`);
+const DELETED = fault('UNKNOWN_PARTITION', 'the topic was deleted');
 
 export function makePartition(
   context: Context<Inbox>,

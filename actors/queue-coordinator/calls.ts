@@ -6,7 +6,7 @@ import type { Queue } from '../../src/core/delivery/queue.ts';
 import { keyOf } from '../../src/core/delivery/queue-state.ts';
 import { makeWay, suspectsOf } from '../../src/core/delivery/suspects.ts';
 import type { ReviewQuery } from '../../src/model/access/delegations.ts';
-import { type Fault, failed, fault, MOVED, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, MOVED, ok, type Result, TOPIC_GONE } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { BacklogQuery } from '../../src/model/operations/dependents.ts';
 import { queueProtection } from '../../src/model/operations/protection.ts';
@@ -272,7 +272,7 @@ export class QueueCalls {
     then: (start: Result<readonly [PartitionId, number]>) => void,
   ): void {
     const { client, reader } = this.#engine;
-    const unknown = failed('UNKNOWN_TOPIC', `topic ${ref.topic} does not exist`);
+    const unknown = { ok: false, fault: TOPIC_GONE } as const;
     client.topics.refresh(ref.topic, () => {
       const topic = client.topics.get(ref.topic);
       const log = topic === undefined ? unknown : partitionAt(topic, ref);
@@ -598,8 +598,7 @@ export class QueueCalls {
 
   #enqueue(queue: Queue, { messages }: RequestOf<'enqueue'>, { respond, commit, recheck }: Caller): void {
     const unbound = messages.find(({ topic }) => !this.#engine.state.followers.get(topic)?.has(queue.id));
-    if (unbound !== undefined && this.#engine.client.topics.get(unbound.topic) === undefined)
-      respond(fault('UNKNOWN_TOPIC', `topic ${unbound.topic} does not exist`));
+    if (unbound !== undefined && this.#engine.client.topics.get(unbound.topic) === undefined) respond(TOPIC_GONE);
     else if (unbound !== undefined)
       respond(fault('INVALID_REQUEST', `queue ${queue.ref.name} is not bound to topic ${unbound.topic}`));
     else if (queue.settings.overflow === 'reject-publish' && queue.refuses(0))

@@ -16,7 +16,7 @@ import { compileFilter, type Filter } from '../../src/filter/filter.ts';
 import type { Principal } from '../../src/model/access/access.ts';
 import type { SharedBudgetName } from '../../src/model/budgets/budgets.ts';
 import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
-import { type Fault, failed, fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, fault, ok, type Result, TOPIC_GONE } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
@@ -527,7 +527,7 @@ export class Engine implements QueueEnvironment, DispatchSource {
   /** A worker outlives one of its topics, but not its queue, so it must be told which of them is gone. */
   whyDeleted({ ref }: Pick<Queue, 'ref'>): Fault {
     return 'topic' in ref && this.client.topics.get(ref.topic) === undefined
-      ? fault('UNKNOWN_TOPIC', `topic ${ref.topic} was deleted`)
+      ? TOPIC_GONE
       : fault('UNKNOWN_QUEUE', `queue ${ref.name} was deleted`);
   }
 

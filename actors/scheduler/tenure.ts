@@ -10,7 +10,7 @@ import { Schedule, type ScheduleRecord } from '../../src/core/delivery/schedule/
 import type { Security } from '../../src/model/access/access.ts';
 import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { HeapCharge } from '../../src/model/budgets/heap-charge.ts';
-import { failed, ok, type Result } from '../../src/model/faults.ts';
+import { ok, type Result, TOPIC_GONE } from '../../src/model/faults.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { CompileCron } from '../../src/model/queues/repeat.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
@@ -91,8 +91,7 @@ export class Tenure {
     const { topics } = this.services.client;
     const respond = (): void => {
       const found = topics.get(topic);
-      if (!this.#ended)
-        then(found === undefined ? failed('UNKNOWN_TOPIC', `topic ${topic} does not exist`) : ok(found));
+      if (!this.#ended) then(found === undefined ? { ok: false, fault: TOPIC_GONE } : ok(found));
     };
     if (topics.get(topic) === undefined) topics.refresh(topic, respond);
     else respond();

@@ -116,6 +116,17 @@ function isClientCode(code: FaultCode | ClientCode): code is ClientCode {
 }
 
 /** Creates the error for an argument or option that the caller must correct. */
+export const isTopicGone = ({ code }: CallboardError): boolean =>
+  code === 'UNKNOWN_TOPIC' || code === 'UNKNOWN_PARTITION';
+
+/** The node knows only the id of a deleted topic. */
+export const withTopicName = ({ code, message, hint }: CallboardError, name: string): CallboardError =>
+  new CallboardError(
+    code,
+    message.replace(/^the topic(?= was deleted)/, () => `topic ${name}`),
+    { hint },
+  );
+
 export const invalidOption = (message: string): CallboardError => new CallboardError('INVALID_OPTION', message);
 
 /** Returns a rejection handler that turns an error with this code into `value`, and rethrows any other. */

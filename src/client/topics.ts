@@ -3,7 +3,7 @@
 import type { TopicId } from '../model/ids.ts';
 import { NAMES_PER_REQUEST_MAX } from '../model/limits.ts';
 import type { Topic } from '../model/topics/topic.ts';
-import { CallboardError } from './errors.ts';
+import { CallboardError, isTopicGone, toError, withTopicName } from './errors.ts';
 import type { CallLimits } from './network/call.ts';
 import type { ReconnectingConnection } from './network/reconnecting-connection.ts';
 import { abortable, ignore, withinTime } from './wait.ts';
@@ -50,6 +50,19 @@ export class Topics {
   /** @throws CallboardError UNKNOWN_TOPIC if the topic does not exist and was not created. */
   async resolve(name: string, options: ResolveOptions = {}): Promise<Topic> {
     return this.known(name) ?? this.refresh(name, options);
+  }
+
+  /** Runs `use` on the cached topic, and once more if that is gone and another one has its name, as after an undo. */
+  async using<T>(name: string, options: ResolveOptions, use: (topic: Topic) => Promise<T>): Promise<T> {
+    const cached = await this.resolve(name, options);
+    try {
+      return await use(cached);
+    } catch (error) {
+      if (!isTopicGone(toError(error))) throw error;
+      const present = await this.refresh(name, options);
+      if (present.id === cached.id) throw withTopicName(toError(error), name);
+      return use(present);
+    }
   }
 
   /** Fetches the topic from the node, bypassing the cache. */

@@ -10,7 +10,7 @@ import { checkDueTime } from '../../../src/core/delivery/schedule/admission.ts';
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
 import { storageRefusal } from '../../../src/model/budgets/app-storage.ts';
 import { BROKER_ORIGIN } from '../../../src/model/components/plugins.ts';
-import { type Fault, fault, type Result } from '../../../src/model/faults.ts';
+import { type Fault, fault, type Result, TOPIC_GONE } from '../../../src/model/faults.ts';
 import { MIB } from '../../../src/model/limits.ts';
 import { contentBytes, type NewMessage } from '../../../src/model/message.ts';
 import { writeRefusal } from '../../../src/model/mirror/link.ts';
@@ -101,7 +101,7 @@ export class JobAdder {
     const { client, state } = this.#engine;
     if (client.topics.get(topicId) === undefined) yield* wait((then) => client.topics.refresh(topicId, () => then()));
     const topic = client.topics.get(topicId);
-    refuseIf(topic === undefined ? fault('UNKNOWN_TOPIC', `topic ${topicId} does not exist`) : writeRefusal(topic));
+    refuseIf(topic === undefined ? TOPIC_GONE : writeRefusal(topic));
     refuseIf(storageRefusal(client.metadata.documents, topic?.name) ?? FreeSpace.of(client.metadata).refusalOf(topic));
     if (!state.followers.get(topicId)?.has(queue.id))
       refuseIf(fault('UNKNOWN_QUEUE', `queue ${queue.ref.name} is not bound to topic ${topic?.name}`));

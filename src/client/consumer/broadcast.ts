@@ -116,7 +116,7 @@ export class Broadcast {
 
   async #open(): Promise<void> {
     const { topic: name, from = 'end', file } = this.#options;
-    const topic = await this.#topics.resolve(name, { signal: this.#abort.signal });
+    const topic = await this.#topics.refresh(name, { signal: this.#abort.signal });
     const stored = await readOffsets(file);
     if (stored !== null && stored.topic !== name)
       throw invalidOption(`${file} holds the offsets of topic ${stored.topic}, not of ${name}`);

@@ -3,10 +3,10 @@
  * of a whole topic also picks up partitions that are added later.
  */
 
-import { id, type PartitionIndex } from '../../model/ids.ts';
+import { id, type PartitionIndex, type TopicId } from '../../model/ids.ts';
 import { CLIENT_ID_CHARS_MAX, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topics/topic.ts';
-import { CallboardError, invalidOption, toError } from '../errors.ts';
+import { CallboardError, invalidOption, isTopicGone, toError } from '../errors.ts';
 import { Feed } from '../fetch/feed.ts';
 import { filterExpression, type MessageFilter } from '../fetch/filter.ts';
 import { PartitionStream } from '../fetch/partition-stream.ts';
@@ -49,7 +49,10 @@ export interface ReaderOptions extends ReadOptions {
    * Start position, for all partitions or per partition. Defaults to `begin`, also for partitions missing from the map.
    */
   readonly from?: Position | ReadonlyMap<number, Position>;
-  /** Wait for a missing topic instead of failing with UNKNOWN_TOPIC. `from: 'end'` then includes its first message. */
+  /**
+   * Wait for a missing topic instead of failing with UNKNOWN_TOPIC. `from: 'end'` then includes its first message.
+   * A reader of all partitions also outlasts the topic's deletion, and reads the next topic of that name.
+   */
   readonly wait?: boolean;
 }
 
@@ -82,6 +85,11 @@ export class Reader<Extra = unknown> {
   #wasMissing = false;
   #topic: Topic | null = null;
   #opening: Promise<void> | null = null;
+  /** Whether the reader goes on with the topic that takes the name of a deleted one. */
+  readonly #followsName: boolean;
+  /** Where it was in the deleted topics, which an undo may bring back. */
+  readonly #formerPositions = new Map<TopicId, Map<number, number>>();
+  #isDiscovering = false;
   #discoversPartitions: boolean;
   #cancelDiscovery: () => void = ignore;
   #closed = false;
@@ -104,10 +112,14 @@ export class Reader<Extra = unknown> {
     this.#topics = topics;
     this.#options = options;
     this.#discoversPartitions = options.partitions === undefined;
+    this.#followsName = options.wait === true && this.#discoversPartitions;
     this.#onClose = onClose;
     this.#errors = connection.reporter.sink(`reader of ${options.topic}`, options.onError);
     connection.onRepeatedTimeout = this.#errors.transient;
-    this.#feed = new Feed(connection, { ...feed, waitsForTopics: false }, this.#errors.transient);
+    this.#feed = new Feed(connection, { ...feed, waitsForTopics: this.#followsName }, (error) => {
+      this.#errors.transient(error);
+      if (this.#followsName && isTopicGone(error)) this.#discover();
+    });
   }
 
   /** Resolves the topic and the start offsets. `poll` calls this automatically. */
@@ -252,12 +264,13 @@ export class Reader<Extra = unknown> {
   }
 
   async #open(signal: AbortSignal | undefined): Promise<void> {
-    const topic = await this.#topics.resolve(this.#options.topic, { signal });
-    this.#topic = topic;
     const given = this.#options.from ?? 'begin';
     const from = this.#wasMissing && (given === 'end' || given === 'latest') ? 'begin' : given;
     const start = (partition: number): Position => (isMap(from) ? (from.get(partition) ?? 'begin') : from);
-    await this.#add([...(this.#options.partitions ?? topic.partitions.keys())], start, signal);
+    await this.#topics.using(this.#options.topic, { signal }, (topic) => {
+      this.#topic = topic;
+      return this.#add([...(this.#options.partitions ?? topic.partitions.keys())], start, signal);
+    });
     if (this.#discoversPartitions) this.#scheduleDiscovery();
     this.#connection.onReplaced = (error) => {
       this.#failure = error;
@@ -295,21 +308,36 @@ export class Reader<Extra = unknown> {
 
   #scheduleDiscovery(): void {
     if (this.#closed || this.#failure !== null) return;
-    this.#cancelDiscovery = this.#connection.options.world.clock.after(DISCOVERY_INTERVAL_MS, () => {
-      this.#discoverPartitions().catch((thrown: unknown) => this.#errors.transient(toError(thrown)));
-    });
+    this.#cancelDiscovery = this.#connection.options.world.clock.after(DISCOVERY_INTERVAL_MS, () => this.#discover());
+  }
+
+  #discover(): void {
+    if (this.#isDiscovering) return;
+    this.#isDiscovering = true;
+    this.#cancelDiscovery();
+    this.#discoverPartitions().catch((thrown: unknown) => this.#errors.transient(toError(thrown)));
   }
 
   /** Adds new partitions, from their beginning so that messages written before they were discovered are not missed. */
   async #discoverPartitions(): Promise<void> {
     try {
       const topic = await this.#topics.refresh(this.#options.topic);
-      if (this.#closed || !this.#discoversPartitions || topic.id !== this.#topic?.id) return;
+      if (this.#closed || !this.#discoversPartitions) return;
+      if (topic.id !== this.#topic?.id) {
+        if (!this.#followsName) return;
+        this.#formerPositions.set((this.#topic as Topic).id, this.positions());
+        for (const stream of this.#feed.fetcher.streams) this.#feed.fetcher.remove(stream);
+      }
       this.#topic = topic;
       // This includes partitions discovered earlier whose offset lookup failed.
       const added = this.#unread([...topic.partitions.keys()]);
-      if (added.length > 0) await this.#add(added, () => 'begin');
+      if (added.length > 0)
+        await this.#add(added, (partition) => {
+          const offset = this.#formerPositions.get(topic.id)?.get(partition);
+          return offset === undefined ? 'begin' : { offset };
+        });
     } finally {
+      this.#isDiscovering = false;
       this.#scheduleDiscovery();
     }
   }

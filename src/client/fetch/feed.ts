@@ -1,7 +1,7 @@
 /** The message source shared by readers and consumers. Adds waiting, seeking and offset reset on top of the fetcher. */
 import { id, type Offset } from '../../model/ids.ts';
 import type { CallboardError } from '../errors.ts';
-import { toError } from '../errors.ts';
+import { isTopicGone, toError } from '../errors.ts';
 import { type InterceptorOptions, isSkipped } from '../interceptors.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { findOffsets, type Position, type TimedPosition } from '../position.ts';
@@ -117,7 +117,7 @@ export class Feed {
 
   #faulted(stream: PartitionStream, error: CallboardError): 'moves' | 'stops' | 'waits' {
     // The topic is deleted, or too new for every shard to know it. Stopping would leave a new topic unread.
-    if (this.#options.waitsForTopics && (error.code === 'UNKNOWN_TOPIC' || error.code === 'UNKNOWN_PARTITION')) {
+    if (this.#options.waitsForTopics && isTopicGone(error)) {
       this.#onFailure(error);
       return 'waits';
     }

@@ -7,7 +7,7 @@
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Reply, ReplyOf, RequestOf } from '../../requests/request.ts';
 import type { TopicIdPartition } from '../../requests/topic-id-partition.ts';
-import { CallboardError } from '../errors.ts';
+import { CallboardError, isTopicGone, withTopicName } from '../errors.ts';
 import { Backoff } from '../network/backoff.ts';
 import { LeaderConnections } from '../network/leader-connections.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
@@ -247,7 +247,8 @@ export class Fetcher {
       stream.add(part.bytes, part.aborted);
       return false;
     }
-    const error = CallboardError.from(part.fault);
+    const cause = CallboardError.from(part.fault);
+    const error = isTopicGone(cause) ? withTopicName(cause, stream.topicName) : cause;
     // The node may have dropped the partition from the session, so add it again.
     stream.moved = true;
     if (error.retryable) return true;

@@ -132,7 +132,7 @@ export class Accumulator {
     }
   }
 
-  /** Takes messages back whose topic is deleted. They go to the topic that has its name now, if there is one. */
+  /** Takes messages back whose topic is deleted. They go to the topic that has its name now, or create it again. */
   resend(name: string, messages: readonly Outgoing[]): void {
     const topicState = this.#topicStateOf(name);
     for (const outgoing of messages) topicState.returned.push(outgoing);
@@ -269,7 +269,7 @@ export class Accumulator {
       if (waiting.size > 0) this.#resolve(topicState);
       this.closeFlushed();
     };
-    this.#topics.refresh(name, { timeoutMs: RESOLVE_MS }).then(
+    this.#topics.refresh(name, { create: this.#options.createTopics, timeoutMs: RESOLVE_MS }).then(
       (topic) => {
         this.#applyMetadata(topicState, topic);
         settle((outgoing) => this.#place(topicState, topic, outgoing));

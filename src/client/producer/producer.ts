@@ -6,11 +6,12 @@
 
 import { type CompressionCodec, compressorFor } from '../../compression/compression.ts';
 import type { FaultCode } from '../../model/faults.ts';
+import type { TopicId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { CODECS } from '../../records/batch.ts';
 import type { Acks } from '../../requests/calls/produce.ts';
-import { aborted, CallboardError, invalidOption, toError } from '../errors.ts';
+import { aborted, CallboardError, invalidOption, isTopicGone, toError, withTopicName } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import { beginSend, type InterceptorOptions } from '../interceptors.ts';
 import {
@@ -33,7 +34,7 @@ import { Accumulator, type Outgoing } from './accumulator.ts';
 import { GroupDelivery, interceptedReceipt, type Receipt, SingleDelivery } from './delivery.ts';
 import type { Batch, FlushGroup } from './partition-queue.ts';
 import type { Partitioner } from './partitioner.ts';
-import { messagesOf, withTopicName } from './resend.ts';
+import { messagesOf } from './resend.ts';
 import { PartitionSelector, type Selector } from './selector.ts';
 import { type JobHolders, Sender, type TransactionBinding } from './sender.ts';
 
@@ -117,7 +118,9 @@ export class Producer {
   readonly #blocked = new Fifo<Outgoing>();
   readonly #settled = new Gate();
   readonly #onClose: (producer: Producer) => void;
-  readonly #isTransactional: boolean;
+  readonly #transaction: TransactionBinding | undefined;
+  /** The identity with which each topic was last written. Every transaction has a new one. */
+  readonly #writers = new Map<TopicId, TransactionBinding['identity']>();
   /** Hears of lost messages that have no promise, if there is no `onError`. */
   readonly #reportOneWay: (error: CallboardError) => void;
   readonly #onError: ProducerOptions['onError'];
@@ -149,7 +152,7 @@ export class Producer {
     this.#options = options;
     this.#onClose = onClose;
     this.#onError = options.onError && connection.reporter.guard('onError of a producer', options.onError);
-    this.#isTransactional = transaction !== undefined;
+    this.#transaction = transaction;
     this.#reportOneWay = connection.reporter.sink('a message of sendOneWay() may be lost', undefined).failed;
     this.#memoryBytesMax = positive('memoryBytes', options.memoryBytes ?? 32 * MIB);
     this.#deliveryTimeoutMs = positive('deliveryTimeoutMs', options.deliveryTimeoutMs ?? 120_000);
@@ -381,7 +384,7 @@ export class Producer {
       ...limits,
     });
     try {
-      if (this.#isTransactional) refuseDeduplication(message, 'a message in a transaction');
+      if (this.#transaction) refuseDeduplication(message, 'a message in a transaction');
       const { topic, partition, offset, deliverAt, duplicate } = await this.#deduplicating.append(
         withOwnTimestamp(message),
         {
@@ -403,7 +406,8 @@ export class Producer {
 
   #stored(batch: Batch, baseOffset: number): void {
     this.#selector?.latencies?.settled(batch);
-    const { topicName, partition } = batch.queue;
+    const { topic, topicName, partition } = batch.queue;
+    if (this.#transaction) this.#writers.set(topic, this.#transaction.identity);
     for (const receipt of batch.receipts) receipt?.delivered(topicName, partition, baseOffset);
     this.#release(batch.memoryBytes, batch.round, batch.count);
   }
@@ -411,14 +415,17 @@ export class Producer {
   #failed(batch: Batch, cause: CallboardError): void {
     this.#selector?.latencies?.settled(batch);
     const topic = batch.queue.topicName;
-    const isGone = cause.code === 'UNKNOWN_TOPIC' || cause.code === 'UNKNOWN_PARTITION';
-    const again = isGone && !this.#isTransactional ? messagesOf(batch) : null;
+    const isGone = isTopicGone(cause);
+    // A transaction that has stored a part of its messages in the deleted topic must not commit the rest.
+    const isPartial =
+      this.#transaction !== undefined && this.#writers.get(batch.queue.topic) === this.#transaction.identity;
+    const again = isGone && !isPartial ? messagesOf(batch) : null;
     if (again !== null) {
       this.#usedBytes += again.reduce((sum, { bytes }) => sum + bytes, -batch.memoryBytes);
       this.#accumulator.resend(topic, again);
       return;
     }
-    const error = isGone ? withTopicName(cause, batch) : cause;
+    const error = isGone ? withTopicName(cause, topic) : cause;
     for (const receipt of batch.receipts) receipt?.failed(error);
     if (CHANGED.has(error.code)) this.#accumulator.forget(topic);
     this.#lost(error, topic, batch.count);

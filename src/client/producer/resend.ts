@@ -2,7 +2,6 @@
 import { decompress } from '../../compression/compression.ts';
 import { DECOMPRESSED_BYTES_MAX } from '../../model/limits.ts';
 import { openRecords } from '../../records/record.ts';
-import { CallboardError } from '../errors.ts';
 import { messageBytes } from '../message.ts';
 import type { Outgoing } from './accumulator.ts';
 import type { Batch } from './partition-queue.ts';
@@ -22,9 +21,3 @@ export function messagesOf(batch: Batch): Outgoing[] | null {
     return { message, receipt, bytes: messageBytes(message), round, deadlineMs, isResent: true };
   });
 }
-
-/** The node knows only the id of a deleted topic. */
-export const withTopicName = (error: CallboardError, { queue }: Batch): CallboardError =>
-  new CallboardError(error.code, error.message.replace(`topic ${queue.topic} `, `topic ${queue.topicName} `), {
-    hint: error.hint,
-  });

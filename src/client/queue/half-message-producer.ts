@@ -111,28 +111,24 @@ export class HalfMessageProducer {
     const { key, value, headers } = contentOf(withOwnTimestamp(message), this.#connection.reporter);
     refuseDeduplication(message, 'a transactional message');
     const delay = checkAfterMs !== undefined && { checkAfterMs: Math.ceil(notNegative('checkAfterMs', checkAfterMs)) };
-    const topic = await this.#topics.resolve(message.topic, { ...limits, create: true });
-    const count = topic.partitions.length;
-    const chosen = message.partition ?? (key === null ? Math.floor(random.next() * count) : partitionOfKey(key, count));
-    const topicPartition = { topic: topic.id, partition: checkPartition(chosen, count, topic.name) as PartitionIndex };
     const builder = new BatchBuilder();
     builder.add(clock.now(), key, value, headers);
-    const request = {
-      ...topicPartition,
-      ...delay,
-      group: this.#options.group,
-      batch: builder.finish(crc32c),
-      token: random.uuid(),
-    };
-    const { id } = await this.#connection.call({ call: 'prepareMessage', ...request }, limits).catch((error) => {
-      if (toError(error).code === 'UNKNOWN_TOPIC') this.#topics.forget(topic.name);
-      throw error;
+    const request = { ...delay, group: this.#options.group, batch: builder.finish(crc32c), token: random.uuid() };
+    const stored = await this.#topics.using(message.topic, { ...limits, create: true }, async (topic) => {
+      const count = topic.partitions.length;
+      const chosen =
+        message.partition ?? (key === null ? Math.floor(random.next() * count) : partitionOfKey(key, count));
+      const topicPartition = {
+        topic: topic.id,
+        partition: checkPartition(chosen, count, topic.name) as PartitionIndex,
+      };
+      const { id } = await this.#connection.call({ call: 'prepareMessage', ...topicPartition, ...request }, limits);
+      return { ...topicPartition, id };
     });
     const { generation } = this.#connection.cluster;
-    const stored = { ...topicPartition, id };
     return {
-      topic: topic.name,
-      partition: topicPartition.partition,
+      topic: message.topic,
+      partition: stored.partition,
       id: idOf(stored),
       commit: (options) => this.#resolve(stored, generation, true, options),
       rollback: (options) => this.#resolve(stored, generation, false, options),

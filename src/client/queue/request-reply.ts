@@ -172,7 +172,7 @@ export class RequestReply {
 
   /** Rejects once the topic's queues have had no lease and made no delivery between two checks. */
   async #watchResponders(name: string, signal: AbortSignal): Promise<void> {
-    const { id } = await this.#topics.resolve(name, { signal });
+    const { id } = await this.#topics.refresh(name, { signal });
     for (let before = -1; ; ) {
       await pause(this.#connection.options.world.clock, RESPONDER_CHECK_MS, signal);
       const parts = (await this.#connection.call({ call: 'listQueues' }, { signal })).queues.filter(

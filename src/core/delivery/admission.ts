@@ -1,6 +1,6 @@
 /** Validates a single message against its topic and chooses its partition. */
 
-import { type Fault, fault } from '../../model/faults.ts';
+import { type Fault, fault, TOPIC_GONE } from '../../model/faults.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import type { NewMessage } from '../../model/message.ts';
 import { isOrdered } from '../../model/topics/ordered-topics.ts';
@@ -31,7 +31,7 @@ function partitionOf(
 
 /** @param spread chooses the partition of a message that has no key. */
 export function admit(message: NewMessage, topic: Topic | undefined, now: number, spread: number): Admitted | Fault {
-  if (topic === undefined) return fault('UNKNOWN_TOPIC', `topic ${message.topic} does not exist`);
+  if (topic === undefined) return TOPIC_GONE;
   const { key, value, headers, timestamp = now } = message;
   const { name, partitions, settings } = topic;
   const count = partitions.length;

@@ -259,6 +259,69 @@ test('running producers, consumers, workers and tables carry on through a deleti
   for (const value of sent) await allSee(value);
 });
 
+test('clients that know a topic by its former id go on with the one that has its name', async (t) => {
+  const other = await connect({ server: node.server });
+  t.teardown(() => other.close());
+  const message = (value: string) => ({ topic: 'parcels', value });
+  const [producer, writer] = [other.producer(), other.transactionalProducer({ transactionalId: 'packer' })];
+  await producer.send(message('first'));
+  await admin.queues.declare('packing', { topics: 'parcels', settings: { priorityMax: 2 } });
+  const readerThat = (wait: boolean) => other.reader({ topic: 'parcels', wait, onError() {} });
+  const [waiting, plain] = [readerThat(true), readerThat(false)];
+  const read: string[] = [];
+  const reads = (value: string) =>
+    until(`the reader to get ${value}`, async () => {
+      read.push(...(await waiting.poll({ waitMs: 100 })).map((one) => String(one.value)));
+      return read.includes(value);
+    });
+  await Promise.all([reads('first'), plain.poll()]);
+
+  await admin.deleteTopic('parcels');
+  await t.throwsAsync(plain.poll({ waitMs: 30_000 }), { message: 'topic parcels was deleted' });
+  await t.throwsAsync(other.enqueue('packing', message('lost')), { message: /topic "?parcels"? does not exist/ });
+  await producer.send(message('second'));
+  await reads('second');
+  const users = [await connect({ server: node.server }), await connect({ server: node.server })] as const;
+  t.teardown(() => Promise.all(users.map((user) => user.close())));
+  for (const user of users) await user.reader({ topic: 'parcels' }).poll();
+  await writer.transaction((tx) => tx.send(message('third')));
+
+  await undo('parcels');
+  await writer.transaction((tx) => tx.send(message('fourth')));
+  await users[0].enqueue('packing', message('fifth'));
+  t.is(String((await users[1].reader({ topic: 'parcels' }).poll({ waitMs: 30_000 }))[0]?.value), 'first');
+  await reads('fifth');
+  t.deepEqual(await valuesIn('parcels'), ['first', 'second', 'third', 'fourth', 'fifth']);
+  t.deepEqual(
+    read.filter((value) => value === 'first'),
+    ['first'],
+  );
+});
+
+test('an undo that is held up says why, and finishes without its client', async (t) => {
+  await send('visits', 'old');
+  await admin.deleteTopic('visits');
+  await send('visits', 'new');
+  const id = (await entryOf('visits'))?.id;
+  const [release, written] = [Promise.withResolvers<void>(), Promise.withResolvers()];
+  const open = client.transactionalProducer({ transactionalId: 'slow' }).transaction(async (tx) => {
+    written.resolve(await tx.send({ topic: 'visits', value: 'late' }));
+    await release.promise;
+  });
+  await written.promise;
+  t.regex((await run(`undo apply ${id} --dry-run`)).text, /Copying them takes about \d+/);
+  const timedOut = await until('the undo to begin', async () => {
+    const { text } = await run(`undo apply ${id} --timeout 1s`);
+    return /goes on in the broker/.test(text) && text;
+  });
+  t.regex(String(timedOut), /\d of \d messages? copied/);
+  await until('the reason', async () => /being undone .*held up because/.test((await run('undo list')).text));
+  release.resolve();
+  await open;
+  await until('the undo to finish', async () => (await entryOf('visits')) === undefined);
+  t.deepEqual(await valuesIn('visits'), ['old', 'new', 'late']);
+});
+
 test('AMQP queues get their messages back, before those that were published meanwhile', async (t) => {
   const url = `amqp://127.0.0.1:${portOf('amqp')}`;
   async function withChannel<T>(use: (channel: amqp.ConfirmChannel) => Promise<T>): Promise<T> {

@@ -132,7 +132,7 @@ function inThisGeneration(groups: Groups, request: KafkaCommit, now: number): Fa
 
 function checkPart(topics: Topics, part: KafkaCommit['offsets'][number]): Fault | null {
   const topic = topics.byId(part.topic);
-  if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(part.topic, topic);
+  if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(topic);
   if (part.metadata.length > COMMIT_METADATA_CHARS_MAX)
     return fault('METADATA_TOO_LARGE', `metadata is longer than ${COMMIT_METADATA_CHARS_MAX} characters`);
   return null;
@@ -157,7 +157,7 @@ export function dropOffsets(groups: Groups, topics: Topics, { group: name, place
   const parts = places.map(({ topic, partition }) => {
     const known = topics.byId(topic);
     if (known === undefined || partition >= known.partitions)
-      return { topic, partition, fault: unknownPartition(topic, known) };
+      return { topic, partition, fault: unknownPartition(known) };
     const subscribed =
       classicGroup?.subscribes(known.name) === true || (group.members.size > 0 && group.topics.has(topic));
     if (subscribed)

@@ -3,7 +3,7 @@
  * acknowledged but ignored. Only an administrative reset moves an offset backwards.
  */
 
-import { type Fault, failed, fault, ok, type Result } from '../../../model/faults.ts';
+import { type Fault, failed, fault, ok, type Result, TOPIC_GONE } from '../../../model/faults.ts';
 import type { Offset, PartitionIndex, TopicId } from '../../../model/ids.ts';
 import { COMMIT_METADATA_CHARS_MAX } from '../../../model/limits.ts';
 import type { ShardMetadata } from '../../../model/metadata/shared-metadata.ts';
@@ -197,8 +197,8 @@ function committer(groups: Groups, group: Group | undefined, request: Commit): R
   return ok(member);
 }
 
-export function unknownPartition(topic: TopicId, known: ReturnType<Topics['byId']>): Fault {
-  if (known === undefined) return fault('UNKNOWN_TOPIC', `topic ${topic} does not exist`);
+export function unknownPartition(known: ReturnType<Topics['byId']>): Fault {
+  if (known === undefined) return TOPIC_GONE;
   return fault('UNKNOWN_PARTITION', `topic ${known.name} has ${known.partitions} partitions`);
 }
 
@@ -206,7 +206,7 @@ type Part = Commit['offsets'][number];
 
 function checkPart(topics: Topics, member: Member | null, group: Group | undefined, part: Part): Fault | null {
   const topic = topics.byId(part.topic);
-  if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(part.topic, topic);
+  if (topic === undefined || part.partition >= topic.partitions) return unknownPartition(topic);
   if (!Number.isSafeInteger(part.offset) || part.offset < 0)
     return fault('INVALID_REQUEST', `offset must be a non-negative integer, got ${part.offset}`);
   if ((part.metadata?.length ?? 0) > COMMIT_METADATA_CHARS_MAX)
