@@ -42,6 +42,8 @@ export interface PartitionServices {
   readonly memory: ActorMemory;
   readonly watermark: Watermark;
   readonly versions: Versions;
+  /** The replies that each store has beside its actors. */
+  readonly replies: WeakMap<StoredValues, KeptReplies>;
   committed(): void;
 }
 
@@ -91,6 +93,7 @@ export class ActorCursor implements Cursor {
     this.offset = (this.#keepsHeld ? stored?.held?.readTo : offsetStore.offset) as Offset;
     this.#committedOffset = this.offset;
     this.#replies = new KeptReplies(tools, time);
+    services.replies.set(store, this.#replies);
     this.#scope = {
       ...{ tools, time, replies: this.#replies },
       search: undefined,

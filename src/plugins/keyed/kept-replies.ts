@@ -20,6 +20,10 @@ export class KeptReplies {
     this.#keepMs = duration('keepRepliesFor', behavior.keepRepliesFor ?? KEEP_REPLIES_MS);
   }
 
+  get size(): number {
+    return this.#entries.size;
+  }
+
   get dueInMs(): number {
     return (this.#entries.peek()?.[1] ?? NEVER) + SLACK_MS - this.#time.steadyNow();
   }

@@ -59,6 +59,7 @@ export class KeyedConsumption extends Consumption {
       memory,
       watermark: new Watermark(tools, (topic) => topic.name !== tools.topics.repartition && this.reads(topic)),
       versions: this.versions,
+      replies: new WeakMap(),
       committed: () => this.#measure(),
     };
   }
@@ -131,11 +132,14 @@ export class KeyedConsumption extends Consumption {
 
   #measure(): void {
     const { gauge } = this.#tools.actor.context;
-    const { bytes, bytesMax } = this.#services.memory;
+    const { memory, replies } = this.#services;
+    const counts = this.stores.map(
+      (store) => store.size - Number(store.has(PARTITION_KEY)) - (replies.get(store)?.size ?? 0),
+    );
     gauge(
       'actors',
-      this.stores.reduce((sum, store) => sum + store.size - Number(store.has(PARTITION_KEY)), 0),
+      counts.reduce((sum, count) => sum + count, 0),
     );
-    gauge('actors_memory_ratio', bytes / bytesMax);
+    gauge('actors_memory_ratio', memory.bytes / memory.bytesMax);
   }
 }
