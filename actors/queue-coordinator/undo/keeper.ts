@@ -3,6 +3,7 @@
  * Each coordinator adds its share to it, with its counts and the names that decide who may undo.
  */
 
+import { appendTo } from '../../../src/base/collections.ts';
 import type { UndoStep } from '../../../src/core/catalog/undo.ts';
 import { DEFERRED_START } from '../../../src/core/delivery/deferred.ts';
 import type { IndexEntry } from '../../../src/core/delivery/index/entry.ts';
@@ -17,9 +18,17 @@ import { fullAppRefusal } from '../../../src/model/budgets/app-storage.ts';
 import type { HeapBudget } from '../../../src/model/budgets/heap-account.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import type { TopicId } from '../../../src/model/ids.ts';
-import { mayProceedUnkept, type QueueShare, type QueueUndo, undoEntry } from '../../../src/model/operations/undo.ts';
+import {
+  inOrderOfLoss,
+  mayProceedUnkept,
+  type QueueShare,
+  type QueueUndo,
+  undoEntries,
+  undoEntry,
+} from '../../../src/model/operations/undo.ts';
 import { hasOutcomeName } from '../../../src/model/queues/kept-jobs.ts';
 import { eraseWithinMsOf } from '../../../src/model/topics/erasure.ts';
+import { sumOf } from '../../../src/requests/shapes/messages.ts';
 import { askCatalog } from '../../messaging/ask-catalog.ts';
 import type { WithServices } from '../../requests/request-context.ts';
 import { DEFERRED } from '../../state/proposals.ts';
@@ -264,9 +273,9 @@ export class Keeper {
   /** Kept queues take index memory, which refuses nothing. They may have only as much as queue memory has free. */
   #sweep(): void {
     const { client, state, init } = this.#owner;
-    let roomBytes = init.queueBudget.freeBytes;
+    const heldBytes = new Map<string, number>();
     const givenUp = new Map<string, string[]>();
-    for (const [id, standing] of [...this.#standings].reverse()) {
+    for (const [id, standing] of this.#standings) {
       const kept = [...(state.kept.get(id) ?? [])];
       const exists = undoEntry(client.metadata.documents, id) !== undefined;
       if (standing.reports.length > 0 || [...standing.opened.values()].some(Array.isArray)) continue;
@@ -277,17 +286,27 @@ export class Keeper {
         continue;
       }
       standing.wasSeen = exists;
-      for (const queue of kept) roomBytes -= queue.indexBytes - queue.window.indexBytes;
-      const reason = roomBytes < 0 ? 'queue memory is short' : this.#objectionTo(this.#topicsOf(id));
-      if (reason !== null && exists) givenUp.set(reason, [...(givenUp.get(reason) ?? []), id]);
+      heldBytes.set(
+        id,
+        sumOf(kept, (queue) => queue.indexBytes - queue.window.indexBytes),
+      );
+      const reason = this.#objectionTo(this.#topicsOf(id));
+      if (reason !== null && exists) appendTo(givenUp, reason, id);
       else if (!exists || !standing.isReported) this.report(id);
+    }
+    let missingBytes = sumOf([...heldBytes.values()], (bytes) => bytes) - init.queueBudget.freeBytes;
+    const entries = missingBytes > 0 ? undoEntries(client.metadata.documents).values() : [];
+    for (const { id } of inOrderOfLoss(entries, (entry) => heldBytes.get(entry.id) ?? 0)) {
+      if (missingBytes <= 0) break;
+      missingBytes -= heldBytes.get(id) as number;
+      appendTo(givenUp, 'a node was short of queue memory', id);
     }
     for (const [reason, ids] of givenUp) {
       client.context.log.warn(
         { entries: ids.slice(0, 20) },
         `giving up what a queue keeps for undo, because ${reason}`,
       );
-      this.forget(ids);
+      this.#ask({ action: 'forget', ids, reason }, () => {});
     }
   }
 

@@ -26,7 +26,10 @@ import type { Destructions } from './sequence.ts';
 
 const handler = handlerOf(deleteArchive);
 
-export const ARCHIVES = { deleteArchive: { check: handler, keeps: 'always', apply: handler } } satisfies Destructions;
+/** A kept archive takes no room on a node. */
+export const ARCHIVES = {
+  deleteArchive: { check: handler, keeps: 'always', obstacle: () => null, apply: handler },
+} satisfies Destructions;
 
 function userOf({ principal, security, metadata }: RequestContext): ArchiveUser | null {
   const caller = principal?.();

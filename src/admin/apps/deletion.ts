@@ -88,16 +88,16 @@ export async function deleteData({ broker, schemas }: Api, session: Session, app
   const { definitions } = await client.call({ call: 'queueDefinitions' });
   await each(
     definitions.map(({ name }) => name),
-    (name) => client.call({ call: 'dropQueue', name }),
+    (name) => client.call({ call: 'dropQueue', name, final: true }),
   );
   const { groups } = await client.call({ call: 'groups' });
   await each(
     groups.map(({ group }) => group),
-    (group) => client.call({ call: 'deleteGroup', group }),
+    (group) => client.call({ call: 'deleteGroup', group, final: true }),
   );
   const topics = await broker.monitor({ kind: 'topicNames' });
   if (topics.includes(broker.settings['mqtt.topic'])) await deleteMqttState(client, app);
-  await each(topics, (name) => client.call({ call: 'deleteTopic', name }));
+  await each(topics, (name) => client.call({ call: 'deleteTopic', name, final: true }));
   // A later app of this name must not get these messages back.
   await forgetDeletions(client, (subject) => appNameOf(subject) === app);
   const archives = await archivesOf(broker, app);
