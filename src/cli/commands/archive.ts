@@ -10,7 +10,7 @@ import { withTimedClient } from '../client.ts';
 import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { CommandError, EXIT } from '../exit.ts';
-import { printOutcome, withDryRun } from '../impact.ts';
+import { FINAL, printOutcome, withDryRun } from '../impact.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
 import { parseCount, parseLimit } from '../parse.ts';
@@ -158,6 +158,7 @@ function remove(context: CommandContext): Command {
     'callboard archive delete orders --dry-run',
   ])
     .argument('<topic>')
+    .option(...FINAL)
     .option('--yes', 'skip the confirmation prompt');
   return operationAction(context, self, async (name: string, { yes, dryRun }: { yes?: true; dryRun?: true }) => {
     if (!yes && !dryRun && canConfirm(context)) {
