@@ -228,7 +228,7 @@ inBrowser("an operator creates a topic, sends and finds a message, and resets a 
   t.deepEqual(problems, []);
 });
 
-inBrowser('an operator finds an archived message and restores it', async (t) => {
+inBrowser('an operator finds an archived message, restores it, and deletes the archive', async (t) => {
   const { page, visit, problems } = portal;
   await api('POST /topics', { name: 'kept', partitions: 1, settings: { engine: 'local', archive: true } });
   await api('POST /topics/kept/messages', {
@@ -251,6 +251,8 @@ inBrowser('an operator finds an archived message and restores it', async (t) => 
   await page.getByText('1 message', { exact: true }).waitFor();
   await act('Restore', { Publish: 'replay' });
   t.like(await api('GET /topics/replay/messages'), { items: [{ value: 'order A-17' }, undefined] });
+  await act('Delete archive', { Type: 'kept' });
+  t.deepEqual((await api('GET /archives/kept/messages')).items, []);
   t.deepEqual(problems, []);
 });
 
