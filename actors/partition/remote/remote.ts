@@ -142,7 +142,9 @@ export class PartitionRemote implements RemoteBounds {
     const uploadTo = settings.engine === 'remote' ? stable : Math.min(stable, log.durable);
     if (isTiered(settings)) {
       const keepFrom = Math.min(log.logStartOffset, this.#archivedTo);
-      const retention = this.#parts.appends.mirror.isKept ? NO_RETENTION : retentionOf(log.retention);
+      // A copy starts where its source does.
+      const { isKept, isReadOnly } = this.#parts.appends.mirror;
+      const retention = isKept || isReadOnly ? NO_RETENTION : retentionOf(log.retention);
       this.#sync(this.#tier, uploadTo, keepFrom, retention, log.keptSettings && retentionOf(settings));
     }
     if (settings.archive || this.#archive.head.version > 0)
