@@ -32,6 +32,7 @@ export interface MirrorInit extends QueueCoordinatorInit {
   readonly schedulerBudget: HeapBudget;
   readonly freeBytesMin: number;
   readonly freeRatioMin: number;
+  readonly remote?: { readonly backlogBytesMax: number } | undefined;
 }
 
 export interface MirrorTools {

@@ -17,6 +17,7 @@ import { Producers } from '../../src/core/log/producers/producers.ts';
 import type { EmitMetric } from '../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
 import { CATALOG_PARTITION, FIRST_USER_PARTITION, id, type PartitionId } from '../../src/model/ids.ts';
+import { isRestoreId } from '../../src/model/mirror/link.ts';
 import { isPinned, isRestoring, restoreRefusal } from '../../src/model/operations/backup.ts';
 import { isBrokerProducer } from '../../src/model/topics/broker-producer.ts';
 import type { Engine, TopicSettings } from '../../src/model/topics/topic.ts';
@@ -565,6 +566,12 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       : null;
   }
 
+  /** A mirror waits for the uploads, as a producer does, so that its backlog cannot fill the disk. */
+  #uploadRefusal(message: PartitionRequest): Fault | null {
+    const isMirror = message.type === 'appendAt' && message.mirror !== undefined && !isRestoreId(message.mirror);
+    return isMirror ? (this.#remote?.backlogRefusal ?? null) : null;
+  }
+
   #spaceRefusal(log: PartitionLog, message: PartitionRequest): Fault | null {
     if (this.#space.refusal === null || !needsSpace(log)) return null;
     if (message.type === 'append') return this.#space.admit(message.bytes);
@@ -579,6 +586,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
       appends.mirror.refusal(message) ??
       this.#remote?.refusal(message) ??
       (log.hiddenTo > log.logEndOffset && message.type === 'append' ? this.#skipHidden() : null) ??
+      this.#uploadRefusal(message) ??
       this.#spaceRefusal(log, message);
     if (refusal) this.#refuse(message, from, refusal);
     if (refusal || this.#remote?.serve(message, from)) return;

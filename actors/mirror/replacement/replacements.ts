@@ -4,10 +4,12 @@
  * queue positions and delayed messages. Until then the old topic is intact, so a replacement can always be abandoned.
  */
 import type { DiskSpace } from '../../../runtime/ports.ts';
+import type { PartitionId } from '../../../src/model/ids.ts';
 import { type Mirror, mirrorDocumentsUnder } from '../../../src/model/mirror/documents.ts';
 import { replacementNameOf, type StoredLink } from '../../../src/model/mirror/link.ts';
 import { attachmentOf, TOPIC_ATTACHMENTS } from '../../../src/model/mirror/state.ts';
-import type { Topic } from '../../../src/model/topics/topic.ts';
+import { parseHead, REMOTE_NAMESPACES } from '../../../src/model/topics/remote.ts';
+import { type Topic, type TopicSettings, waitsFor } from '../../../src/model/topics/topic.ts';
 import { showBytes } from '../../../src/model/units.ts';
 import { resume } from '../../messaging/continuation.ts';
 import { type Task, wait } from '../../messaging/task.ts';
@@ -20,15 +22,26 @@ export const frozenOf = (host: MirrorHost, mirror: Mirror): Topic[] =>
 export const replacementsOf = ({ client }: MirrorHost, { id }: Mirror): Topic[] =>
   [...client.topics.all()].filter(({ mirror }) => mirror?.id === id && mirror.replaces !== undefined);
 
+/** The records that are only in the tier pass through the disk too, and stay there at least until they are uploaded again. */
+function* bytesForCopyOf(host: MirrorHost, log: PartitionId, settings: TopicSettings): Task<number> {
+  const { sizeBytes } = yield* host.partition<'described'>(log, { type: 'describe' });
+  const head = host.metadata.documents.get(REMOTE_NAMESPACES.tier, String(log));
+  const allBytes = Math.max(sizeBytes, head === undefined ? 0 : parseHead(head).bytes);
+  const { localRetentionMs = -1, localRetentionBytes = -1, segmentBytes } = settings;
+  const freesDisk = Math.max(localRetentionMs, localRetentionBytes) >= 0 && waitsFor(settings) !== 'all';
+  const passingBytes = (host.init.remote?.backlogBytesMax ?? 0) + segmentBytes;
+  return freesDisk ? Math.min(allBytes, sizeBytes + passingBytes) : allBytes;
+}
+
 /** Refuses unless this node has room for a second copy of its replicas. */
 export function* checkReplaceable(host: MirrorHost, topics: readonly Topic[], remedy: string): Task {
   const { metadata, context, init } = host;
   const logs = topics
     .filter((topic) => metadata.topic(replacementNameOf(topic.id)) === undefined)
-    .flatMap(({ partitions }) => partitions)
-    .filter((log) => metadata.cluster.placementOf(log)?.assigned.includes(metadata.node) ?? true);
-  const described = yield* host.map(logs, (log) => host.partition<'described'>(log, { type: 'describe' }));
-  const needed = described.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    .flatMap(({ partitions, settings }) => partitions.map((log) => ({ log, settings })))
+    .filter(({ log }) => metadata.cluster.placementOf(log)?.assigned.includes(metadata.node) ?? true);
+  const sizes = yield* host.map(logs, ({ log, settings }) => bytesForCopyOf(host, log, settings));
+  const needed = sizes.reduce((sum, bytes) => sum + bytes, 0);
   const space = yield* wait<DiskSpace | undefined>((done) =>
     context.disk.space((_, found) => resume(() => done(found))),
   );

@@ -379,16 +379,17 @@ export class PartitionMaintenance {
 
   retain(): void {
     const { log, mirror } = this.#parts;
-    // A mirrored log starts where its source does.
     const { time } = this.#context;
     const isKnown = this.#hidden.follow();
     if (isKnown && !this.#hasReports) this.#hidden.hideExpired();
     if (isKnown && this.expires) this.#release();
     const clock = (limitMs: number): number => time.retentionTime(limitMs);
     const consumers = this.#waitsFor;
-    const expires = isKnown && !this.#hasReports && this.expires && consumers !== 'all' && !mirror.isReadOnly;
+    const mayDelete = isKnown && !this.#hasReports && this.expires && consumers !== 'all';
+    // A mirrored log starts where its source does, but need not keep its tier's records on the local disk.
+    const expires = mayDelete && (mirror.isReadOnly ? isTiered(log.settings) && 'as copy' : true);
     // Queues and components read a tiered record from the store, so the local copy need not wait for them.
-    const asks = expires && consumers === 'work' && !isTiered(log.settings);
+    const asks = expires === true && consumers === 'work' && !isTiered(log.settings);
     this.#forget(retain(log, time.now(), asks ? 'by size' : expires, clock));
     const hasExpired =
       (asks && expiredBefore(log, clock) > log.logStartOffset) || this.#hidden.expiredTo > log.readableFrom;

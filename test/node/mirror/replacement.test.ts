@@ -3,13 +3,19 @@ import { randomBytes } from 'node:crypto';
 import { type ConfirmChannel, connect as connectAmqp } from 'amqplib';
 import test from 'ava';
 import { connectAsync } from 'mqtt';
-import type { QueueMessage } from '../../../src/client/index.ts';
+import { connect, type QueueMessage } from '../../../src/client/index.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import { linkedSite } from '../../support/mirror/counting-link.ts';
 import { caughtUp, problemOf, recordsIn, registryOf } from '../../support/mirror/support.ts';
+import { callboard } from '../../support/node.ts';
+import { type StoreServer, startFolder } from '../../support/object-stores.ts';
+import { describe, fill, offloaded, range, readThrough } from '../../support/remote/harness.ts';
 import { until } from '../../support/until.ts';
 
 const PORTS = { 'mqtt.port': 0, 'amqp.port': 0 };
-const [primary, standby] = await Promise.all([linkedSite(PORTS), linkedSite(PORTS)]);
+const stores = await Promise.all([startFolder(), startFolder()]);
+const siteOn = ({ settings }: StoreServer) => linkedSite({ ...PORTS, ...settings, 'remote.backlogBytesMax': MIB });
+const [primary, standby] = await Promise.all([siteOn(stores[0]), siteOn(stores[1])]);
 type Site = typeof primary;
 const NOW = { idleMs: 0, timeoutMs: 120_000 };
 const LATER = { delayMs: 3_600_000 };
@@ -24,7 +30,9 @@ test.afterEach.always(async () => {
     for (const { name } of await admin.listTopics()) if (!name.startsWith('__')) await admin.deleteTopic(name);
   }
 });
-test.after.always(() => Promise.all([primary.stop(), standby.stop()]));
+test.after.always(() =>
+  Promise.all([primary.stop(), standby.stop()]).finally(() => Promise.all(stores.map(({ stop }) => stop()))),
+);
 
 /** Returns once the standby has all that the primary has now. */
 async function mirror(name: string, options: Partial<Parameters<Site['mirrors']['create']>[1]> = {}) {
@@ -215,6 +223,29 @@ test.serial('a reversal copies what the first mirror did, and the topics that we
     topicCount: 2,
     schemasUrl: null,
   });
+});
+
+test.serial('a tiered copy frees its disk and keeps all records, also as the replacement in a reversal', async (t) => {
+  // The records' timestamps are an hour old, so only copies delete them from the disk.
+  const settings = { tiered: true, segmentBytes: MIB, localRetentionMs: 600_000 };
+  await primary.admin.createTopic('tier', { settings });
+  await fill(primary.client, 'tier', 0, 200);
+  await mirror('tier');
+  await offloaded(standby.client, 'tier');
+  t.true((await describe(primary.client, 'tier')).bytes > 6 * MIB);
+  await callboard(['config', 'set', 'disk.freeBytesMin=1024GiB'], { server: standby.server });
+  // The disk has less than 1.5 MiB. The upload backlog and a segment may add 1 MiB each.
+  const { message } = await t.throwsAsync(standby.mirrors.promote('tier', { trial: true }));
+  const needed = Number(/needs (\d+) on/.exec(message)?.[1]);
+  t.true(needed > 2 * MIB && needed <= 3.5 * MIB, message);
+  await callboard(['config', 'set', 'disk.freeBytesMin=1MiB'], { server: standby.server });
+  await standby.mirrors.promote('tier', NOW);
+  await primary.mirrors.reverse('tier-back', { from: standby.from, topics: ['tier'] });
+  await offloaded(primary.client, 'tier');
+  for (const { server } of [primary, standby]) {
+    await using client = await connect({ server });
+    t.deepEqual(await readThrough(client, 'tier', 199), range(0, 200));
+  }
 });
 
 test.serial('a rewind takes a promotion back, and sets aside what was written since', async (t) => {

@@ -12,7 +12,7 @@ import { epochsFrom } from '../../../model/topics/epoch-history.ts';
 import { isTiered, mayExpire, segmentMsOf, type TopicSettings, usesRemoteStore } from '../../../model/topics/topic.ts';
 import type { PartitionLog } from './partition-log.ts';
 import { isSealed, type Segment } from './segment.ts';
-import { ageOf } from './segment-age.ts';
+import { ageOf, ageOfCopy } from './segment-age.ts';
 
 const KEPT = { retentionMs: -1, retentionBytes: -1 };
 /** The retention with which the broker creates its topics for AMQP and MQTT. A longer one is a user's choice. */
@@ -23,8 +23,11 @@ const RECLAIMED_BYTES_MIN = MIB;
 /** The time from which an age is counted back, for a limit of this length. */
 type AgeClock = (limitMs: number) => number;
 
-/** `by size` leaves the age limit to the caller, which first asks the consumers. */
-export type Expires = boolean | 'by size';
+/**
+ * `by size` leaves the age limit to the caller, which first asks the consumers. `as copy` is for a tiered copy of another
+ * log, whose records also age by their timestamps. Otherwise a new copy would keep its source's whole tier on disk at first.
+ */
+export type Expires = boolean | 'by size' | 'as copy';
 
 /** Removes expired, excess and fully deleted segments, and returns them so that their files can be deleted. */
 export function retain(
@@ -149,10 +152,11 @@ function localRetention(settings: TopicSettings): typeof KEPT {
 
 function expired(log: PartitionLog, clock: AgeClock, expires: Expires): readonly Segment[] {
   const { retentionMs, retentionBytes } = expires ? localRetention(log.retention) : KEPT;
+  const age = expires === 'as copy' ? ageOfCopy : ageOf;
   const removed: Segment[] = [];
   let bytes = log.sizeBytes;
   for (const segment of log.segments) {
-    const tooOld = expires === true && retentionMs >= 0 && ageOf(segment, clock(retentionMs)) > retentionMs;
+    const tooOld = expires !== 'by size' && retentionMs >= 0 && age(segment, clock(retentionMs)) > retentionMs;
     const tooMuch = retentionBytes >= 0 && bytes - segment.bytes >= retentionBytes;
     const isDeleted = segment.end <= log.logStartOffset;
     if (!isDeletable(log, segment) || !(tooOld || tooMuch || isDeleted)) break;

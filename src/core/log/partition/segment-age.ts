@@ -58,3 +58,7 @@ export function ageOf({ agesFrom, maxTimestamp }: Segment, now: number): number 
   // An append under a clock that was years ahead would otherwise block retention for those years.
   return now - (maxTimestamp >= 0 && isFarFuture(agesFrom, now) ? maxTimestamp : Math.max(agesFrom, maxTimestamp));
 }
+
+/** The age of a copied segment, if its records can still be read elsewhere once it is deleted. */
+export const ageOfCopy = (segment: Segment, now: number): number =>
+  Math.max(ageOf(segment, now), segment.maxTimestamp >= 0 ? now - segment.maxTimestamp : 0);
