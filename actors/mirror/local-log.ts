@@ -34,9 +34,10 @@ export function* readLocal(
   from: number,
   bytesMax: number,
   omit?: (stored: readonly Uint8Array[]) => Task<ReadonlySet<number>>,
+  localOnly = false,
 ): Task<LogRead> {
   const offset = from as Offset;
-  const read = yield* attempt(host.partition<'records'>(log, { type: 'read', offset, bytesMax }));
+  const read = yield* attempt(host.partition<'records'>(log, { type: 'read', offset, bytesMax, localOnly }));
   if (read instanceof MirrorError) {
     if (read.fault.code !== 'OFFSET_OUT_OF_RANGE') throw read;
     const { begin, end } = yield* measure(host, log);
@@ -52,11 +53,15 @@ export function* readLocal(
   return { bytes: kept, next: Math.max(next, read.next), begin: read.begin, end: read.stable };
 }
 
-/** The log's bounds, and its last batch with records before an offset. */
+/**
+ * The log's bounds, and its last batch with records before an offset.
+ * @param localOnly fails at once if that batch is only in the remote store.
+ */
 export function* lastAnchorOf(
   host: MirrorHost,
   log: PartitionId,
   before = Number.POSITIVE_INFINITY,
+  { localOnly = false } = {},
 ): Task<{ begin: number; end: number; anchor: Anchor | null }> {
   const { begin, end } = yield* measure(host, log);
   let anchor: Anchor | null = null;
@@ -65,7 +70,7 @@ export function* lastAnchorOf(
     anchor === null && offset >= begin && step < ANCHOR_STEPS_MAX;
     step++
   ) {
-    const { bytes } = yield* readLocal(host, log, offset, 1);
+    const { bytes } = yield* readLocal(host, log, offset, 1, undefined, localOnly);
     if (bytes.length === 0) break;
     anchor = lastAnchorIn(bytes);
     offset = readBaseOffset(bytes) - 1;

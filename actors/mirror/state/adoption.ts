@@ -232,10 +232,11 @@ export class Adopter {
       const { id: topic, partitions, mirror, origin } = copy;
       const ends = yield* host.map(origin ? partitions : [], (log) => attempt(measure(host, log)));
       const copiedTo = ends.map((found) => (found instanceof MirrorError ? 0 : found.end));
-      const lasts = yield* host.map([...copiedTo.entries()], ([index, end]) =>
-        attempt(lastAnchorOf(host, partitions[index] as PartitionId, end)),
-      );
-      const lastChecksums = lasts.map((last) => (last instanceof MirrorError ? -1 : (last.anchor?.crc ?? -1)));
+      // A checksum only saves a later reversal some work, so the promotion does not wait for the remote store.
+      const lastChecksums = yield* host.map([...copiedTo.entries()], function* ([index, end]) {
+        const last = yield* attempt(lastAnchorOf(host, partitions[index] as PartitionId, end, { localOnly: true }));
+        return last instanceof MirrorError ? -1 : (last.anchor?.crc ?? -1);
+      });
       const link = { ...(mirror as MirrorLink), state: 'promoted' } as const;
       const adopted = !cut?.behind?.includes(topic) && plan?.writersOf(copy);
       const promoted = origin && {

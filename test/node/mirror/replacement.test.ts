@@ -1,5 +1,7 @@
 /** Reversals, rewinds and rehearsals. Each test has its own topics and mirrors between the same two sites. */
 import { randomBytes } from 'node:crypto';
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { type ConfirmChannel, connect as connectAmqp } from 'amqplib';
 import test from 'ava';
 import { connectAsync } from 'mqtt';
@@ -246,6 +248,23 @@ test.serial('a tiered copy frees its disk and keeps all records, also as the rep
     await using client = await connect({ server });
     t.deepEqual(await readThrough(client, 'tier', 199), range(0, 200));
   }
+});
+
+test.serial('a promotion does not need the store, even for a copy that has no record on the disk', async (t) => {
+  await primary.admin.createTopic('idle', { settings: { tiered: true, localRetentionMs: 1_000 } });
+  await primary.send('idle', 'a');
+  await standby.mirrors.create('idle', { from: primary.from, topics: ['idle'] });
+  await caughtUp(standby.client, 'idle');
+  await offloaded(standby.client, 'idle', 0);
+  const folder = join(stores[1].folder, 'tier');
+  renameSync(folder, `${folder}.away`);
+  writeFileSync(folder, '');
+  t.teardown(() => {
+    rmSync(folder);
+    renameSync(`${folder}.away`, folder);
+  });
+  await standby.mirrors.promote('idle', { force: true });
+  t.like(await standby.send('idle', 'b'), [{ offset: 1 }]);
 });
 
 test.serial('a rewind takes a promotion back, and sets aside what was written since', async (t) => {
