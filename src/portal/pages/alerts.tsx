@@ -66,6 +66,7 @@ const MEASURES: Readonly<Record<Measure, readonly [label: string, page?: (subjec
     'Certificates that expire within 14 days',
     (subject) => searchIn('settings')(subject.replace(/.*\//, '')),
   ],
+  undosGivenUp: ['Actions whose undo was given up early'],
   storeFailingSeconds: ['Seconds for which the remote store has been failing'],
   diskWriteMs: ['Duration of a durable write in ms', clusterPage],
   clockSkewSeconds: ['Skew of a node’s clock in seconds', clusterPage],
