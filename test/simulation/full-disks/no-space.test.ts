@@ -191,7 +191,8 @@ test('queues and topics are purged and deleted while their moves wait', async (t
   t.like(scene.do(operator.call('queue.purge', { queue: 'backlog' })), { messageCount: 2 });
   for (const name of ['backlog', 'dead']) t.truthy(scene.do(operator.call('queue.delete', { queue: name })));
   const client = scene.cluster.client('operator');
-  for (const { name } of [topic, results, source]) scene.do(scene.cluster.call(client, { call: 'deleteTopic', name }));
+  for (const { name } of [topic, results, source])
+    scene.do(scene.cluster.call(client, { call: 'deleteTopic', name, final: true }));
 });
 
 test('an administrator deletes retained messages, and an empty publish is refused', (t) => {
