@@ -3,7 +3,6 @@
 import type { Context } from '../../runtime/actor.ts';
 import { unreachable } from '../../src/base/assert.ts';
 import { checkAppChange } from '../../src/core/catalog/apps.ts';
-import { withArchiveCuts } from '../../src/core/catalog/archives.ts';
 import type { Catalog } from '../../src/core/catalog/catalog.ts';
 import {
   decideChange,
@@ -84,7 +83,7 @@ export function decideMutation(...request: Parameters<typeof decideRecords>): Re
   const [catalog, message, defaults] = request;
   const facts = 'retention' in message ? message.retention : undefined;
   const records = withRetention(catalog, decision.value.records, facts, defaults);
-  return ok({ ...decision.value, records: withArchiveCuts(catalog, withTopicDocuments(catalog, records)) });
+  return ok({ ...decision.value, records: withTopicDocuments(catalog, records) });
 }
 
 function decideRecords(

@@ -63,7 +63,7 @@ class Progress {
   }
 
   /** Notes how far the copy is, and stores that now and then. */
-  *advance(position: Pick<Merge, 'next' | 'copied' | 'total' | 'waitsFor'>): Task {
+  *advance(position: Pick<Merge, 'ranges' | 'copied' | 'total' | 'waitsFor'>): Task {
     this.merge = { ...this.merge, ...position };
     if (this.#context.monotonic() > this.#reportedAt + REPORT_MS && this.isOwn) yield* this.report({});
   }
@@ -94,8 +94,8 @@ function* attempt(context: RequestContext, entry: TopicUndo, progress: Progress)
   const target = yield* topicStep(context, { action: 'absorb', ...step });
   if (!target.ok) return target;
 
-  if (progress.merge.newer !== newer.id) progress.merge = { ...progress.merge, newer: newer.id, next: [] };
-  const copy = new TopicCopy(context, newer, target.value, logs.value, progress.merge.next);
+  if (progress.merge.newer !== newer.id) progress.merge = { ...progress.merge, newer: newer.id, ranges: [] };
+  const copy = new TopicCopy(context, newer, target.value, logs.value, progress.merge.ranges);
   const caughtUp = yield* catchUp(context, newer, copy, progress);
   if (!caughtUp.ok) return caughtUp;
   const frozen = checkOwners(context, entry, newer) ?? (yield* topicStep(context, { action: 'freeze', topic }));
@@ -104,7 +104,7 @@ function* attempt(context: RequestContext, entry: TopicUndo, progress: Progress)
   const tail = isSame
     ? yield* copy.run(frozen.value.version, () => done(undefined))
     : failed('VERSION_CONFLICT', `topic ${newer.name} has changed during the undo`);
-  const finished = tail.ok ? yield* finishFrozen(context, target.value, frozen.value) : tail;
+  const finished = tail.ok ? yield* finishFrozen(context, target.value, frozen.value, copy) : tail;
   if (!finished.ok) yield* topicStep(context, { action: 'thaw', topic: newer.id, version: frozen.value.version });
   return finished;
 }
@@ -115,11 +115,12 @@ function* catchUp(context: RequestContext, newer: Topic, copy: TopicCopy, progre
     const began = context.monotonic();
     const spans = yield* new Survey(context).measure([newer]);
     const total = sumOf(spans, ({ begin, end }) => end - begin);
-    const copied = yield* copy.run(undefined, (next) => {
+    const copied = yield* copy.run(undefined, () => {
+      const ranges = [...copy.ranges];
       const left = sumOf(spans, ({ partition, begin, end }) =>
-        Math.max(0, end - Math.max(begin, next[partition] ?? 0)),
+        Math.max(0, end - Math.max(begin, ranges[partition]?.[1] ?? 0)),
       );
-      return progress.advance({ next, copied: total - left, total, waitsFor: isOutrun ? OUTRUN : undefined });
+      return progress.advance({ ranges, copied: total - left, total, waitsFor: isOutrun ? OUTRUN : undefined });
     });
     const roundMs = context.monotonic() - began;
     isOutrun = roundMs >= previousMs;
@@ -129,11 +130,23 @@ function* catchUp(context: RequestContext, newer: Topic, copy: TopicCopy, progre
   return failed('VERSION_CONFLICT', 'another node has taken the undo over');
 }
 
-function* finishFrozen(context: RequestContext, kept: Topic, frozen: Topic): Task<Result<unknown>> {
+function* finishFrozen(
+  context: RequestContext,
+  kept: Topic,
+  frozen: Topic,
+  { ranges }: TopicCopy,
+): Task<Result<unknown>> {
   const ends = kept.absorbed?.from ?? [];
   const added = yield* addParts(context, kept, frozen, ends);
   if (!added.ok) return added;
-  return yield* topicStep(context, { action: 'finish', ends, frozenVersion: frozen.version, topic: kept.id });
+  const copiedFrom = ranges.map(([first]) => first);
+  return yield* topicStep(context, {
+    action: 'finish',
+    ends,
+    frozenVersion: frozen.version,
+    copiedFrom,
+    topic: kept.id,
+  });
 }
 
 /** A queue that has only known the newer topic continues where that topic's records begin in the kept one. */

@@ -12,7 +12,6 @@ import {
   storedArchive,
 } from '../../../src/model/topics/archive.ts';
 import {
-  headJson,
   type Loan,
   parseHead,
   REMOTE_NAMESPACES,
@@ -23,7 +22,6 @@ import {
   remoteFault,
 } from '../../../src/model/topics/remote.ts';
 import type { StorageInit } from '../../journal/contract.ts';
-import { askCatalog } from '../../messaging/ask-catalog.ts';
 import { type Continuation, resume } from '../../messaging/continuation.ts';
 import type { PartitionIdentity } from '../contract.ts';
 
@@ -41,9 +39,6 @@ const EMPTY = {
   retentionBytes: -1,
 };
 
-const NOTE_MS_MAX = 5_000;
-const NOTE_RETRY_MS = 20;
-
 export class RemoteLog {
   busy = false;
   /** Why the last change failed, and when it ended on the monotonic clock. */
@@ -52,7 +47,6 @@ export class RemoteLog {
   readonly #context: Context<Continuation>;
   readonly #init: StorageInit;
   #head: RemoteHead;
-  #isNoting = false;
 
   constructor(
     context: Context<Continuation>,
@@ -101,23 +95,6 @@ export class RemoteLog {
       .map(parseHead)
       .map((head) => ({ ...edited(head, documents.list(ARCHIVE_EDITS)), begin: head.begin }))
       .filter((head) => head.sequence === 0 || endOf(head) > end);
-  }
-
-  /** Tells the catalog from where an undo copies the partition. It does not wait for an upload, which may hang. */
-  noteFreeze(version: number, begin: number): void {
-    const { head } = this;
-    if (this.#isNoting || head.version === 0 || (head.frozen?.version === version && head.frozen.begin === begin))
-      return;
-    this.#isNoting = true;
-    const json = headJson({ ...head, frozen: { version, begin } });
-    const writes = [{ key: String(head.partition), json, ifVersion: head.version }];
-    const call = { type: 'writeDocuments', namespace: REMOTE_NAMESPACES.archive, writes } as const;
-    const next = resume(() => {
-      this.#isNoting = false;
-    });
-    askCatalog(this.#context, call, this.#context.monotonic() + NOTE_MS_MAX, () =>
-      this.#context.after(NOTE_RETRY_MS, next),
-    );
   }
 
   /** The records before this offset were deleted from the archive, although an undo may still bring them back. */

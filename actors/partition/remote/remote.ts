@@ -136,8 +136,6 @@ export class PartitionRemote implements RemoteBounds {
     const { log, producers } = this.#parts;
     const { settings } = log;
     this.#alignLocalLog();
-    const { frozenVersion } = this.#parts.appends.mirror;
-    if (frozenVersion !== undefined) this.#archive.noteFreeze(frozenVersion, log.firstOffset);
     const stable = producers.transactions.stable(log.highWatermark);
     const uploadTo = settings.engine === 'remote' ? stable : Math.min(stable, log.durable);
     if (isTiered(settings)) {

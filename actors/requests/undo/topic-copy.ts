@@ -14,6 +14,7 @@ import {
   copierOf,
   PARTITIONERS,
 } from '../../../src/model/operations/absorption.ts';
+import type { CopiedRange } from '../../../src/model/operations/undo.ts';
 import { isOrdered } from '../../../src/model/topics/ordered-topics.ts';
 import { isTiered, type Partitioner, type Topic } from '../../../src/model/topics/topic.ts';
 import { BatchBuilder, recordBytesMax } from '../../../src/records/batch-builder.ts';
@@ -81,6 +82,8 @@ function* settled(context: RequestContext, log: PartitionId, frozenVersion?: num
 
 interface Page {
   readonly messages: readonly StoredMessage[];
+  /** After the offset that was asked for, if retention has passed that. */
+  readonly start: number;
   readonly next: number;
   readonly stable: number;
   /** The size in the log. */
@@ -107,7 +110,7 @@ function* read(
   const { next, stable, aborted = [], arenaRef } = reply.value;
   const bytes = new Uint8Array(reply.value.bytes);
   arenaRef?.release();
-  if (bytes.length === 0) return ok({ messages: [], next, stable, bytes: 0 });
+  if (bytes.length === 0) return ok({ messages: [], start: from, next, stable, bytes: 0 });
   const bodies = !hasCompressedBatch(bytes)
     ? ok(undefined)
     : yield* wait<Result<BatchBodies>>((resume) =>
@@ -124,7 +127,7 @@ function* read(
   };
   const span = decodeSpan({ ...topicPartition, first: from, bytes, aborted }, bodies.value);
   if (span.lost) return failed('DATA_DAMAGED', `partition ${index} of ${topic.name} is unreadable at offset ${from}`);
-  return ok({ messages: span.messages, next: span.next, stable, bytes: bytes.length });
+  return ok({ messages: span.messages, start: from, next: span.next, stable, bytes: bytes.length });
 }
 
 const bytesOf = (messages: readonly StoredMessage[]): number =>
@@ -159,14 +162,14 @@ export function* partitionerOf(context: RequestContext, topic: Topic): Task<Resu
   return ok([...matches].reduce((best, one) => (one[1] > best[1] ? one : best))[0]);
 }
 
-/** Told the next offset to copy from each partition of the newer topic. */
-type OnProgress = (next: readonly number[]) => Task;
+type OnProgress = () => Task;
 
 export class TopicCopy {
+  /** For each partition of the newer topic. */
+  readonly ranges: CopiedRange[];
   readonly #context: RequestContext;
   readonly #from: Topic;
   readonly #to: Topic;
-  readonly #next: number[];
   /** For each partition of the kept topic: the last offset that it has of each copier. */
   readonly #copied: Map<number, number>[];
   /** Over how many partitions the records of one partition spread. */
@@ -174,13 +177,19 @@ export class TopicCopy {
 
   /**
    * @param targets the state of the kept topic's partitions.
-   * @param next where an earlier attempt has been, at least.
+   * @param ranges where an earlier attempt has been, at least.
    */
-  constructor(context: RequestContext, from: Topic, to: Topic, targets: readonly Settled[], next: readonly number[]) {
+  constructor(
+    context: RequestContext,
+    from: Topic,
+    to: Topic,
+    targets: readonly Settled[],
+    ranges: readonly CopiedRange[],
+  ) {
     this.#context = context;
     this.#from = from;
     this.#to = to;
-    this.#next = from.partitions.map((_, index) => next[index] ?? 0);
+    this.ranges = from.partitions.map((_, index) => ranges[index] ?? [0, 0]);
     this.#copied = targets.map(({ producers }) => new Map(producers.map((one) => [one.producer, copiedTo(one)])));
     this.#spread = to.absorbed?.partitioner === undefined ? 1 : to.partitions.length;
   }
@@ -204,12 +213,13 @@ export class TopicCopy {
     if (frozen?.ok === false) return frozen;
     const gatheredMax = Math.min(GATHERED_BYTES_MAX, this.#spread * BATCH_BYTES);
     let end = frozen?.value.end ?? Number.POSITIVE_INFINITY;
-    for (let from = this.#next[index] as number; from < end; ) {
+    for (let [first, from] = this.ranges[index] as CopiedRange; from < end; ) {
       const pages: (readonly StoredMessage[])[] = [];
       for (let bytes = 0, records = 0; from < end && bytes < gatheredMax && records < GATHERED_RECORDS_MAX; ) {
         const page = yield* read(this.#context, this.#from, index, from, READ_BYTES);
         if (!page.ok) return page;
-        const { messages, next, stable } = page.value;
+        const { messages, start, next, stable } = page.value;
+        if (start > from) first = start;
         if (frozen === undefined) end = Math.min(end, stable);
         if (next <= from && from < end)
           return failed('UNAVAILABLE', `partition ${index} of ${this.#from.name} is behind`);
@@ -224,8 +234,8 @@ export class TopicCopy {
         [...byTarget].map(([target, part]) => this.#append(log, target, part)),
       );
       if (!appended.ok) return appended;
-      this.#next[index] = from;
-      yield* onProgress([...this.#next]);
+      this.ranges[index] = [first, from];
+      yield* onProgress();
     }
     return ok(null);
   }

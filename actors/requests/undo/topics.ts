@@ -166,7 +166,7 @@ function* begin(context: RequestContext, undo: string, validateOnly: boolean): T
   const spans = yield* survey.measure([newer]);
   const impact = yield* impactOf(survey, newer, spans);
   if (entry.merge !== undefined && entry.merge.failure === undefined) return ok(impact);
-  const { next = [], copied = 0 } = entry.merge?.newer === newer.id ? entry.merge : {};
+  const { ranges = [], copied = 0 } = entry.merge?.newer === newer.id ? entry.merge : {};
   const total = lengthOf(spans);
   const bytes = (yield* copyBytesOf(context, newer, spans)) * Math.max(0, 1 - copied / (total || 1));
   const shortage = yield* checkRoom(context, kept.value, bytes);
@@ -179,7 +179,7 @@ function* begin(context: RequestContext, undo: string, validateOnly: boolean): T
         `Copying them takes about ${showBytes(Math.ceil(bytes))} of disk space for each replica, until the undo is done.`,
       ],
     });
-  const merge = { node, newer: newer.id, next, copied, total };
+  const merge = { node, newer: newer.id, ranges, copied, total };
   const begun = yield* changeEntries(context, { action: 'update', entry: { ...entry, isApplying: true, merge } });
   actor.send(undoKeeperAddress(node), { type: 'wake' });
   return begun.ok ? ok(impact) : begun;

@@ -11,29 +11,25 @@ import {
   WHOLE_LOG,
 } from '../../model/topics/archive.ts';
 import { parseHead, REMOTE_NAMESPACES } from '../../model/topics/remote.ts';
+import { isCompacted, type Topic } from '../../model/topics/topic.ts';
 import type { Catalog } from './catalog.ts';
-import type { CatalogRecord } from './record.ts';
 
 /**
  * A topic that absorbs a newer one archives the copied records as its own, so they leave the newer topic's archive. Those
- * that retention had deleted before the copy stay. A log that has not recorded this freeze stays whole.
+ * that retention had deleted before the copy stay.
+ * @param copiedFrom for each partition of the newer topic, the offset from which all of its records were copied.
  */
-export function withArchiveCuts(catalog: Catalog, records: readonly CatalogRecord[]): readonly CatalogRecord[] {
-  const { documents } = catalog.shared;
-  const writes = records.flatMap((record) => {
-    const newer = record.type === 'topicGone' ? catalog.storedTopic(record.id) : undefined;
-    const absorbs = (other: CatalogRecord): boolean =>
-      other.type === 'topic' && other.topic.absorbed?.topic === newer?.id && other.topic.settings.archive === true;
-    if (newer?.frozenFor === undefined || !records.some(absorbs)) return [];
-    const offsets = newer.partitions.flatMap((log): [PartitionId, number][] => {
-      const document = documents.get(REMOTE_NAMESPACES.archive, String(log));
-      const frozen = document && parseHead(document).frozen;
-      return frozen?.version === newer.version ? [[log, frozen.begin]] : [];
-    });
-    return offsets.length > 0 ? editOf(`merge/${newer.id}`, 'cutAt', offsets) : [];
-  });
-  const written = writes.length > 0 ? documents.decide(ARCHIVE_EDITS, writes) : undefined;
-  return written?.ok ? [written.value, ...records] : records;
+export function archiveCuts(
+  { shared: { documents } }: Catalog,
+  newer: Topic,
+  copiedFrom: readonly number[],
+): DocumentsRecord[] {
+  const offsets = copiedFrom.map((offset, index) => [newer.partitions[index] as PartitionId, offset] as const);
+  const isArchived =
+    newer.settings.archive || newer.partitions.some((log) => documents.get(REMOTE_NAMESPACES.archive, String(log)));
+  const written = documents.decide(ARCHIVE_EDITS, [editOf(`merge/${newer.id}`, 'cutAt', offsets)]);
+  // Only the archive has what compaction has removed. Duplicates are the lesser harm.
+  return isArchived && written.ok && !isCompacted(newer.settings) ? [written.value] : [];
 }
 
 /**
@@ -46,7 +42,7 @@ export function inheritedArchives({ shared: { documents } }: Catalog): Documents
     .map((document) => edited(parseHead(document), edits))
     .filter(({ begin, cutAt = WHOLE_LOG }) => begin < cutAt)
     .sort((a, b) => a.partition - b.partition);
-  const written = heads.map(({ version: _, earlier, frozen, ...head }, at) => {
+  const written = heads.map(({ version: _, earlier, ...head }, at) => {
     const partition = at - heads.length;
     return {
       key: String(partition),

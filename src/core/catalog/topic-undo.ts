@@ -9,6 +9,7 @@
  * deletes it and gives the kept topic the name. That change is refused unless the same freeze still holds, and a freeze
  * that nobody finishes ends after 10 s.
  */
+
 import type { Allowance } from '../../model/access/access.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { id, type TopicId } from '../../model/ids.ts';
@@ -19,6 +20,7 @@ import { eraseWithinMsOf } from '../../model/topics/erasure.ts';
 import { nextVersion, startingAt } from '../../model/topics/mapping-starts.ts';
 import type { Absorbed, Topic } from '../../model/topics/topic.ts';
 import { checkAppChange } from './apps.ts';
+import { archiveCuts } from './archives.ts';
 import type { Catalog } from './catalog.ts';
 import { type CatalogDecision, checkReturn } from './decide.ts';
 import { withoutEntry } from './kept-topics.ts';
@@ -42,9 +44,14 @@ export type TopicUndoStep =
   | { readonly action: 'thaw'; readonly topic: TopicId; readonly version: number }
   /**
    * Gives the name back. `ends` are where the partitions ended at the deletion. `frozenVersion` is the version
-   * of the newer topic whose records have all been appended.
+   * of the newer topic whose records have all been appended, from the offsets in `copiedFrom` on.
    */
-  | ({ readonly action: 'finish'; readonly ends: readonly number[]; readonly frozenVersion?: number } & OfKept);
+  | ({
+      readonly action: 'finish';
+      readonly ends: readonly number[];
+      readonly frozenVersion?: number;
+      readonly copiedFrom?: readonly number[];
+    } & OfKept);
 
 const OVERTAKEN = failed('VERSION_CONFLICT', 'the topic that has the name has changed during the undo');
 
@@ -79,7 +86,7 @@ export function decideTopicUndo(catalog: Catalog, step: TopicUndoStep): Result<C
     case 'finish':
       if (newer === undefined) return finish(catalog, topic, step.ends);
       return isAbsorbing && newer.frozenFor === topic.kept && newer.version === step.frozenVersion
-        ? finish(catalog, topic, step.ends, newer)
+        ? finish(catalog, topic, step.ends, newer, step.copiedFrom)
         : OVERTAKEN;
   }
 }
@@ -94,7 +101,13 @@ function absorbing(kept: Topic, { settings: { batchBytesMax }, partitions: logs 
 }
 
 /** The newer topic is released last, so that whatever still waits for it finds its successor. */
-function finish(catalog: Catalog, kept: Topic, ends: readonly number[], newer?: Topic): Result<CatalogDecision> {
+function finish(
+  catalog: Catalog,
+  kept: Topic,
+  ends: readonly number[],
+  newer?: Topic,
+  copiedFrom: readonly number[] = [],
+): Result<CatalogDecision> {
   const { kept: entry, absorbed, ...live } = kept;
   const topic = startingAt(
     nextVersion(kept, { ...live, resumedAt: ends, ...(newer && absorbed && { absorbed }) }),
@@ -103,7 +116,8 @@ function finish(catalog: Catalog, kept: Topic, ends: readonly number[], newer?: 
   const records = [recordOf(topic), ...withoutEntry(catalog, kept)];
   if (newer === undefined) return ok({ records, topic });
   const nameless = recordOf(nextVersion(newer, { ...newer, kept: entry as string }));
-  return ok({ records: [nameless, ...records, { type: 'topicGone', id: newer.id }], topic });
+  const cuts = kept.settings.archive ? archiveCuts(catalog, newer, copiedFrom) : [];
+  return ok({ records: [...cuts, nameless, ...records, { type: 'topicGone', id: newer.id }], topic });
 }
 
 function checkUndo(catalog: Catalog, kept: Topic, newer: Topic | undefined, allowance?: Allowance): Fault | null {

@@ -43,13 +43,16 @@ export interface GivenUp extends UndoBase {
   readonly reason: string;
 }
 
+/** The latest run of offsets that is copied without a gap. Retention can make one, by overtaking the copy. */
+export type CopiedRange = readonly [first: number, next: number];
+
 /** The state of an undo that appends the records of a newer topic to the kept one. */
 export interface Merge {
   /** The node whose undo keeper does the work. */
   readonly node: NodeId;
-  /** The newer topic, and the next offset to copy from each of its partitions. */
+  /** The newer topic, and how far each of its partitions is copied. */
   readonly newer: TopicId;
-  readonly next: readonly number[];
+  readonly ranges: readonly CopiedRange[];
   readonly copied: number;
   readonly total: number;
   /** Why the last attempt has failed, if another follows. */

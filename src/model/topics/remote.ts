@@ -57,8 +57,6 @@ export interface RemoteHead extends Retention {
   readonly appFrom?: number;
   /** Of an archive: the logs of earlier topics that may have some of this partition's records. */
   readonly earlier?: readonly PartitionId[];
-  /** Of an archive: where the partition began while an undo had frozen this version of its topic. */
-  readonly frozen?: { readonly version: number; readonly begin: number };
   /** The document's version; 0 before the first commit. */
   readonly version: number;
 }
