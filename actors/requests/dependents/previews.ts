@@ -6,7 +6,7 @@ import { failed, ok, type Result } from '../../../src/model/faults.ts';
 import { isPrefix } from '../../../src/model/mqtt/mapping.ts';
 import { sumOfImpacts } from '../../../src/model/operations/dependents.ts';
 import { type Impact, NO_IMPACT, noting } from '../../../src/model/operations/impact.ts';
-import { consumerText } from '../../../src/model/operations/impact-text.ts';
+import { consumerText, messagesText } from '../../../src/model/operations/impact-text.ts';
 import { isCompacted, type Topic, type TopicSettings } from '../../../src/model/topics/topic.ts';
 import { applyDefaults } from '../../../src/model/topics/topic-defaults.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
@@ -14,6 +14,8 @@ import type { Task } from '../../messaging/task.ts';
 import { changeTopic } from '../catalog.ts';
 import { allTopics, catalogStep, handle, handlerOf, type RequestContext, topicNamed } from '../request-context.ts';
 import { finalityNotes, submitSettings } from '../retention-changes.ts';
+import { keepMsOf } from '../undo/kind.ts';
+import { cannotKeep } from '../undo/room.ts';
 import { isUnused } from '../undo/topics.ts';
 import { ofArchiveRetention } from './remote-expiry.ts';
 import { impactOf, ofRetention, type TopicChange } from './retention-impact.ts';
@@ -32,7 +34,8 @@ export const previewCall = handlerOf(function* (context, request: PreviewRequest
 
 function* preview(context: RequestContext, request: PreviewRequest): Counted {
   if (request.call === 'previewAlterSettings') return yield* ofSettings(context, request);
-  if (request.call === 'previewAlterTopic') return yield* ofAlteration(context, { ...request, call: 'alterTopic' });
+  if (request.call === 'previewAlterTopic')
+    return yield* ofAlteration(context, { ...request, call: 'alterTopic', final: true });
   const names = [...new Set(request.names)];
   const topics: Topic[] = request.unchecked ? names.flatMap((name) => context.metadata.topic(name) ?? []) : [];
   for (const name of request.unchecked ? [] : names) {
@@ -76,7 +79,15 @@ export function* ofAlteration(context: RequestContext, request: RequestOf<'alter
   if (!survey.mayDescribe('topic', request.name))
     return survey.unlessProtected(noting(`Counting messages needs the describe right on topic ${request.name}.`));
   const ofMapping = yield* ofUnmapping(new Survey(context), before.value, after, ofLimits);
-  const impact = sumOfImpacts([ofLimits, yield* ofArchiveRetention(context, ...changes[0]), ofMapping]);
+  const ofArchive = yield* ofArchiveRetention(context, ...changes[0]);
+  if (ofArchive.notes.length > 0 && keepMsOf(context) > 0 && !request.final)
+    return {
+      ok: false,
+      fault: cannotKeep(
+        `the archive would lose ${ofArchive.deleted > 0 ? messagesText(ofArchive.deleted) : 'messages'} at once`,
+      ),
+    };
+  const impact = sumOfImpacts([ofLimits, ofArchive, ofMapping]);
   return survey.unlessProtected({
     ...impact,
     notes: [...impact.notes, ...finalityNotes(context, changes), ...storeNotes(before.value, after)],

@@ -35,7 +35,7 @@ export interface Destruction<Call extends DestructiveCallName> {
   guard?(context: RequestContext, request: RequestOf<Call>): Fault | null;
   /** Serves a dry run, which has `validateOnly`: it refuses what `apply` would refuse, and changes nothing. */
   check: Handler<RequestOf<Call>>;
-  /** Counts before the change. A failure stops the call only if it is that of a protection. */
+  /** Counts before the change. A failure stops the call only if it is that of a protection, or UNDO_UNAVAILABLE. */
   count?(context: RequestContext, request: RequestOf<Call>): Counted<Call>;
   /** Counts from the reply, where that is cheaper or more exact. A real request then needs no `count`. */
   countReply?(context: RequestContext, request: RequestOf<Call>, reply: ReplyOf<Call>): Counted<Call>;
@@ -123,7 +123,8 @@ function* dryRun(
 
 function* count(context: RequestContext, request: Request, steps: Steps): Counted<DestructiveCallName> {
   const counted = steps.count ? yield* steps.count(context, request) : ok({});
-  const stops = counted.ok || counted.fault.isProtected || request.seen !== undefined;
+  const stops =
+    counted.ok || counted.fault.isProtected || counted.fault.code === 'UNDO_UNAVAILABLE' || request.seen !== undefined;
   return stops ? counted : ok({ impact: impactUnknown(counted.fault) });
 }
 

@@ -1,5 +1,6 @@
 /** Says which stored messages a change of settings destroys. */
 
+import { CallboardError } from '../../client/errors.ts';
 import type { Arguments } from '../../model/amqp/management.ts';
 import { impactUnknown } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
@@ -41,4 +42,13 @@ export async function storedIn({ session }: Cluster, topic: string): Promise<num
 
 /** A plan does not fail for want of counts. */
 export const impactOf = ({ session }: Cluster, request: RequestOf<DestructiveCallName>): Promise<Impact> =>
-  session.call({ ...request, validateOnly: true }).then(({ impact = NO_IMPACT }) => impact, impactUnknown);
+  session.call({ ...request, validateOnly: true }).then(
+    ({ impact = NO_IMPACT }) => impact,
+    (error) => {
+      if (error.code !== 'UNDO_UNAVAILABLE') return impactUnknown(error);
+      const message = `${request.call} ${'name' in request ? request.name : ''}: ${error.message.replace(/;.*/, '')}`;
+      throw new CallboardError(error.code, message, {
+        hint: 'Make that change with its own command and --final, and apply the file again.',
+      });
+    },
+  );

@@ -108,7 +108,8 @@ export function testArchives(name: string, server: () => Promise<StoreServer>, .
       await t.throwsAsync(alter('idle', settings), { message: /protected/ });
     await alter('idle', { archiveRetentionMs: 730 * DAY_MS });
     await alter('idle', { protected: false });
-    const planned = await succeeds(t, 'topic alter idle --set archiveRetentionMs=1 --dry-run');
+    await t.throwsAsync(alter('idle', { archiveRetentionMs: 730 }), { code: 'UNDO_UNAVAILABLE' });
+    const planned = await succeeds(t, 'topic alter idle --set archiveRetentionMs=1 --dry-run --final');
     t.regex(planned, /Deletes 2 messages.*no undo brings back/s);
     t.is(await archived(api, 'idle'), 'a b');
 
