@@ -77,8 +77,8 @@ async function startNative(site: Site, consumer: Consumer, setup: ClientSetup): 
       await client.admin().queues.declare(name, { topics, settings });
       client.queue({ queue: name, topics, onError }).run(handleMessage).catch(ignore);
     } else {
-      // A member whose site was lost could not leave, and keeps its partitions for this long once the site is back.
-      const session = site.layout.hasStandby ? { sessionMs: 10_000 } : {};
+      // A member that was locked out, or whose site was lost, could not leave, and keeps its partitions for this long.
+      const session = site.layout.hasStandby || site.login ? { sessionMs: 10_000 } : {};
       client
         .consumer({ group: name, topics, from: 'begin', onError, ...session })
         .run(handleMessage)

@@ -67,13 +67,15 @@ async function checkProgress(app: Application, component: Consumer): Promise<voi
 async function runSteps(app: Application, steps: readonly Step[], transcript: string[]): Promise<void> {
   const loaded = [...ALL_TOPICS, ...new Set(steps.flatMap(({ consumer }) => consumer.sources))];
   const accounts = consumerNamed('accounts');
-  /** A consumer that has not settled is not waited for again, since only the end of the run can judge it. */
+  /** A consumer that has not settled is not waited for until it has, since only the end of the run can judge it. */
   let responsive = CONSUMERS;
   const quieten = async (): Promise<boolean> => {
     await app.pauseLoad();
+    const formerlyLate = CONSUMERS.filter((one) => !responsive.includes(one));
     const late = await settle(app, PATIENCE_MS.step, responsive);
-    for (const { name } of late) transcript.push(`# ${name} has not caught up, and is not waited for again`);
-    responsive = responsive.filter((one) => !late.includes(one));
+    const stillLate = await settle(app, 1, formerlyLate);
+    for (const { name } of late) transcript.push(`# ${name} has not caught up`);
+    responsive = CONSUMERS.filter((one) => !late.includes(one) && !stillLate.includes(one));
     await Promise.all(late.filter(isComponent).map((one) => checkProgress(app, one)));
     return responsive.length === CONSUMERS.length;
   };

@@ -37,9 +37,9 @@ export async function lockOutConsumers({ app }: Operator, lockout: Lockout): Pro
   if (!(await lockout.begin())) return;
   await Promise.all(ALL_TOPICS.flatMap((topic) => [1, 2, 3].map(() => app.send(topic))));
   await sleep(LOCKOUT_MS);
+  await lockout.end();
   // A client gives up when it is refused.
   await Promise.all(CONSUMERS.map((consumer) => app.stopClient(consumer)));
-  await lockout.end();
 }
 
 /** The producer's delayed messages become due while it is locked out. */
@@ -81,10 +81,11 @@ function ban(operator: Operator, name: Role): Lockout {
 }
 
 function denial(operator: Operator, user: Role, { consumer, topic, pick }: Draw): Lockout {
+  const ownType = consumer.kind === 'amqp' ? 'queue' : consumer.kind === 'mqtt' ? 'mqttClient' : 'group';
   const ofConsumer = [
     { action: 'read', type: 'topic', name: topic },
     { action: 'all', type: 'topic', name: '*' },
-    { action: 'read', type: consumer.kind === 'amqp' ? 'queue' : 'group', name: consumer.name },
+    { action: 'read', type: ownType, name: consumer.name },
   ];
   const { action, type, name } =
     user === 'producer' ? { action: 'write', type: 'topic', name: '*' } : pick(...ofConsumer);
