@@ -66,7 +66,7 @@ const RETRY_MS = 500;
 const PAUSE_ADVICE = /callboard (?:connector pause|plugin disable) ([\w-]+)/g;
 
 const DENIED = /_DENIED|AUTHORIZATION_FAILED/;
-export const UNDO_UNAVAILABLE = /UNDO_UNAVAILABLE/;
+const UNDO_UNAVAILABLE = /UNDO_UNAVAILABLE/;
 
 const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'${word}'`);
 const wordsOf = (cli: string | readonly string[]): readonly string[] =>
@@ -238,8 +238,12 @@ export class Operator {
   /** A command whose undo cannot be kept is refused, and so is its dry run, until the operator calls it final. */
   async #runAsFinal(forms: Forms, preview: Response | undefined): Promise<boolean> {
     const [command, { text }] = [nameOf(forms), this.response];
-    if (forms.isFinal || this.app.site.layout.shortage === undefined)
-      this.app.report('failed', command, `it is ${forms.isFinal ? 'final' : 'short of nothing'}, but is told: ${text}`);
+    if (forms.isFinal || this.app.site.layout.shortage !== 'disk')
+      this.app.report(
+        'failed',
+        command,
+        `it is ${forms.isFinal ? 'final' : 'not short of disk space'}, but is told: ${text}`,
+      );
     if (this.#isSettled && preview?.status === 'done')
       this.app.report('wrong impact', command, `its dry run did not say what the command does: ${text}`);
     return !forms.isFinal && this.run({ ...forms, isFinal: true });

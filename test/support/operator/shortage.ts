@@ -14,7 +14,7 @@ import { LITTLE_MEMORY_MIB, type Site } from './site.ts';
 
 /** A node gives up undo entries within a tenth of `disk.freeBytesMin`, or of the rest of the disk, above that minimum. */
 const DISK_MARGIN = 0.1;
-/** A node checks its disk every 2 s, and its memory more often. */
+/** A node checks its disk every 2 s. */
 const NOTICE_MS = 2_500;
 /** A budget counts as nearly full above 90%. */
 const FULL_RATIO = { least: 0.92, most: 0.95 };
@@ -27,6 +27,7 @@ export async function limitDisk({ app, plainly }: Operator): Promise<void> {
   const marginBytes = DISK_MARGIN * Math.min(freeBytes, totalBytes - freeBytes);
   if (!(await plainly.run({ cli: `config set disk.freeBytesMin ${Math.floor(freeBytes - marginBytes / 2)}` })))
     throw new Error(`cannot imitate a disk that is nearly full: ${plainly.response.text}`);
+  await sleep(NOTICE_MS);
 }
 
 /** The most that any node has charged for transactions, as an average of its shards. */
@@ -64,7 +65,6 @@ async function limitMemory(operator: Operator): Promise<void> {
 
 export async function beginShortage(operator: Operator): Promise<void> {
   const { shortage } = operator.app.site.layout;
-  if (shortage === undefined) return;
-  await (shortage === 'disk' ? limitDisk(operator) : limitMemory(operator));
-  await sleep(NOTICE_MS);
+  if (shortage === 'disk') await limitDisk(operator);
+  if (shortage === 'memory') await limitMemory(operator);
 }

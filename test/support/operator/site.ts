@@ -69,7 +69,7 @@ const UPLOAD_INTERVAL_MS = 1_000;
 export const LITTLE_MEMORY_MIB = 256;
 const COMMAND_TIMEOUT_MS = 120_000;
 
-const TRANSIENT = /UNAVAILABLE|NOT_LEADER|NOT_COORDINATOR|TIMED_OUT|DISCONNECTED|NOT_CONTROLLER/;
+const TRANSIENT = /(?<!UNDO_)UNAVAILABLE|NOT_LEADER|NOT_COORDINATOR|TIMED_OUT|DISCONNECTED|NOT_CONTROLLER/;
 
 function lastJson(text: string): unknown {
   try {
@@ -275,7 +275,9 @@ export class Site {
     return this.#connected(login, async (client) => {
       const requests = await build(client);
       if (requests.length === 0) return { status: 'refused', text: 'there is nothing to send a request for' };
-      const mode = isDryRun ? { validateOnly: true } : requests.length > 1 && { undo: newUndoId(randomUUID()) };
+      const mode = isDryRun
+        ? { validateOnly: true }
+        : !isFinal && requests.length > 1 && { undo: newUndoId(randomUUID()) };
       const impacts: Impact[] = [];
       for (const request of requests) {
         const reply = await client.call(

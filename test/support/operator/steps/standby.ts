@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Kafka, logLevel } from 'kafkajs';
 import { ignore } from '../../stock-clients/client.ts';
 import { until } from '../../until.ts';
+import { readArchive } from '../archive.ts';
 import { connectTo, startClient } from '../clients.ts';
 import { ALL_TOPICS, CONSUMERS, consumerNamed, isComponent, isConnector } from '../consumers.ts';
 import type { Forms, Operator } from '../operator.ts';
@@ -109,6 +110,9 @@ async function writeStrays(operator: Operator, site: Site): Promise<void> {
   }
   await client.schedule({ topic: 'shop.reminders', value: '{}' }, { delayMs: '1d' });
 }
+
+const straysInArchive = async (site: Site, topic: string): Promise<number> =>
+  (await readArchive(site, topic)).filter(({ key }) => key?.startsWith('stray-')).length;
 
 async function openTransaction(operator: Operator, topic: string): Promise<void> {
   const { brokers, login } = operator.app.site;
@@ -247,6 +251,8 @@ async function rehearse(operator: Operator, draw: Draw): Promise<void> {
   const standby = standbyOf(app);
   const victim = draw.pick(null, null, 'standby', 'primary');
   const point = await reachRecoveryPoint(app);
+  const strays = new Map<string, number>();
+  for (const topic of standby.layout.archived) strays.set(topic, await straysInArchive(standby, topic));
   await pauseComponents(operator, standby, CONSUMERS.filter(isConnector));
   app.startLoad(ALL_TOPICS);
   await insist(operator, mirrorForms(standby, 'promote', ['--trial'], { trial: true }));
@@ -263,6 +269,10 @@ async function rehearse(operator: Operator, draw: Draw): Promise<void> {
   if (victim === 'standby')
     await interrupted(operator, ending, draw.pick(0, 200, 600), () => restart(operator, standby));
   await insist(operator, ending);
+  for (const [topic, before] of strays)
+    await until(async () => (await straysInArchive(standby, topic)) <= before).catch(() =>
+      app.report('wrong state', `the archive of ${topic}`, 'it keeps the messages of a rehearsal that has ended'),
+    );
   if (victim !== 'primary') return verifyMirror(operator);
   await promoteByForce(operator, point);
   await recover(operator, draw, point, 'intact');

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Impact, lossIn } from '../../../../src/model/operations/impact.ts';
 import type { TestNode } from '../../node.ts';
 import { until } from '../../until.ts';
+import { connectTo } from '../clients.ts';
 import {
   amqpRemoval,
   archiveDeletion,
@@ -40,6 +41,8 @@ interface Mistake {
   readonly forms: Forms;
   /** What the application does while the mistake is in force. */
   meanwhile?(maker: Operator): Promise<unknown>;
+  /** Runs before the undo is applied, and returns whether it has applied it. */
+  beginUndo?(id: string): Promise<boolean>;
   /** Enters the allowances of a mistake that has become final. */
   final(): unknown;
 }
@@ -54,6 +57,38 @@ const FULL_DISK_MS = 4_500;
 
 const idsOf = async ({ app }: Operator): Promise<string[]> =>
   (await until('the list', () => app.client.admin().undo.list(), { retryErrors: true })).map(({ id }) => id);
+
+/** The broker may give an entry up for a new shortage, but it must tell the user who was offered the undo. */
+async function checkGivenUp({ app, login }: Operator, id: string): Promise<void> {
+  const isListed = async () => {
+    const { json } = await app.site.api('GET', '/undo', undefined, login);
+    return (json as { givenUp?: readonly { id: string }[] } | undefined)?.givenUp?.some((one) => one.id === id);
+  };
+  await until(isListed).catch(() =>
+    app.report('missing', `undo ${id}`, 'it was given up, and the list does not say so'),
+  );
+}
+
+/**
+ * Starts an undo that an open transaction in the newer topic holds up, until its command times out. The broker must then
+ * finish it alone. Returns false if the command has timed out before the undo began.
+ */
+async function abandonUndo(operator: Operator, id: string, topic: string): Promise<boolean> {
+  const { app } = operator;
+  await using client = await connectTo(app.site);
+  // The transaction's marker takes an offset too.
+  app.ledger.strangers += 2;
+  operator.note(`callboard undo apply ${id} times out, while another program has a transaction open in ${topic}`);
+  await client.transactionalProducer({ transactionalId: 'other' }).transaction(async (transaction) => {
+    await transaction.send({ topic, value: '{}' });
+    await app.site.cli(['undo', 'apply', id, '--timeout', '1s']);
+  });
+  if ((await client.admin().undo.list()).some((entry) => entry.id === id && !entry.isApplying)) return false;
+  await until(async () => !(await idsOf(operator)).includes(id)).catch(() =>
+    app.report('stuck', `undo apply ${id}`, 'it does not go on without its client'),
+  );
+  return true;
+}
 
 async function fillDisk(operator: Operator): Promise<void> {
   await operator.app.pauseLoad();
@@ -122,7 +157,9 @@ export async function makeAndUndo(operator: Operator, { pick }: Draw, mistake: M
   const isKept = id !== undefined && (await idsOf(operator)).includes(id);
   if (id !== undefined && !isKept && event !== 'full disk' && event !== 'forget')
     app.report('missing', `undo ${id}`, 'its entry was given up without a reason');
+  if (id !== undefined && !isKept && event === 'full disk') await checkGivenUp(maker, id);
   if (!isKept) return void (await mistake.final());
+  if (await mistake.beginUndo?.(id)) return undefined;
   const undoer = operator.hastily;
   // The user who was offered the undo must be able to apply it.
   await undoer.run({ ...undoChange('apply', id), login: maker.login });
@@ -179,15 +216,17 @@ export const UNDO_ACTIONS: readonly Action[] = [
       const { consumer, source: topic, pick } = draw;
       const isTaken = pick(true, false);
       await leaveBacklog(operator, consumer, topic);
+      let hasNewerTopic = false;
       const firstNewer = app.ledger.size;
       await makeAndUndo(operator, draw, {
         forms: topicDeletion(topic),
         async meanwhile() {
           // kafkajs leaves its group when its topic is deleted.
           for (const reader of readersOf(topic)) if (reader.name === 'shop.billing') await app.stopClient(reader);
-          if (!isTaken || !(await createTopic(operator.plainly, topic))) return;
-          for (const key of KEYS) await app.send(topic, key);
+          hasNewerTopic = isTaken && (await createTopic(operator.plainly, topic));
+          if (hasNewerTopic) for (const key of KEYS) await app.send(topic, key);
         },
+        beginUndo: async (id) => hasNewerTopic && pick(true, false) && abandonUndo(operator, id, topic),
         final: () => topicDeleted(operator.plainly, topic),
       });
       // The consumers of the newer topic get its messages once more.
