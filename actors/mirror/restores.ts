@@ -34,6 +34,7 @@ import { attempt, MirrorError, type MirrorHost, refusal } from './host.ts';
 import { askGroup, commit } from './manager/groups.ts';
 import { Entries } from './state/entries.ts';
 import { isNamed, Plan } from './state/plan.ts';
+import { Refill } from './state/refill.ts';
 import { Side } from './state/side.ts';
 import { Survey, type Unit } from './state/survey.ts';
 import {
@@ -173,18 +174,22 @@ export class Restores {
     };
     const theirs = yield* Survey.of(source.all);
     const units = [...theirs.units.values()].filter(selector(state));
-    if (state.isForeign && units.length > 0 && !theirs.fitsMemory)
+    if (state.isForeign && units.length + (state.mapped?.length ?? 0) > 0 && !theirs.fitsMemory)
       throw refusal("the backup's queues and delayed messages may not fit in this cluster's memory", WITHOUT_CONSUMERS);
 
+    const mapped = filled.filter(({ id }) => state.mapped?.includes(id));
+    const refill = mapped.length > 0 ? new Refill(mapped, (one) => Side.source(host, spans, staged, [one])) : undefined;
     const logs = [...new Set(units.flatMap((unit) => [...unit.logs]))];
     let adoption = yield* beginAdoption(host, { mirror, topics: [], restored: state.topics, logs });
     // The queues that are replaced may be in further logs.
     for (;;) {
       adoption = yield* suspendLogs(host, adoption);
       const own =
-        units.length > 0 ? yield* Side.own(host, new Map(adoption.ends)) : Side.source(host, [], undefined, []);
+        units.length > 0 || refill
+          ? yield* Side.own(host, new Map(adoption.ends))
+          : Side.source(host, [], undefined, []);
       const plan = new Plan(host, theirs, yield* Survey.of(own), [], false);
-      plan.restore(units);
+      plan.restore(units, refill);
       this.#checkReplaced(plan);
       const wider = { ...adoption, logs: [...new Set([...adoption.logs, ...plan.logs])] };
       if (wider.logs.length === adoption.logs.length) return yield* this.#write(adoption, state, plan, source, own);
@@ -225,7 +230,8 @@ export class Restores {
       yield* host.write([...later.map(({ key }) => ({ key, json: null })), ...restored], namespace);
     }
     yield* storeAdoption(host, adoption, { ...adoption, isInstalled: true });
-    return plan.notCopied.map((account) => `${account}, is missing here, so the broker does not act for it`);
+    const accounts = plan.notCopied.map((account) => `${account}, is missing here, so the broker does not act for it`);
+    return [...accounts, ...(plan.refill?.notes ?? [])];
   }
 }
 

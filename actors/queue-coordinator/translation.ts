@@ -1,14 +1,18 @@
 /** Writes a coordinator's snapshot from the replayed state of this cluster and of another, whose ids it translates. */
 
 import { AssertionError } from '../../src/base/assert.ts';
+import { chunks, groupBy } from '../../src/base/collections.ts';
+import { LANE_POSITIONS, laneOf } from '../../src/core/delivery/backlog.ts';
 import type { Follower } from '../../src/core/delivery/following.ts';
-import { Block, packEntries, unpackEntries } from '../../src/core/delivery/index/block.ts';
+import { Block, packEntries, shiftEntries, unpackEntries } from '../../src/core/delivery/index/block.ts';
 import type { IndexEntry } from '../../src/core/delivery/index/entry.ts';
 import { Page, type PageRecord, type Piece, type StoredPiece } from '../../src/core/delivery/index/page.ts';
 import type { MoveRecord } from '../../src/core/delivery/move.ts';
+import type { Queue } from '../../src/core/delivery/queue.ts';
 import type { QueueRecord } from '../../src/core/delivery/queue-state.ts';
 import { isKeptShelf, keptShelf, originOfKept, topicOfKept } from '../../src/core/delivery/shelves.ts';
 import { type IdMap, TranslationError, unknownRecord } from '../../src/core/delivery/translation.ts';
+import { byPosition, type IndexChange } from '../../src/core/delivery/window.ts';
 import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import type { RecordLocation } from '../../src/model/message.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
@@ -52,6 +56,13 @@ export class TagTable<Row> {
     const key = JSON.stringify(row);
     if (!this.#indexes.has(key)) this.#indexes.set(key, this.rows.push(row) - 1);
     return this.#indexes.get(key) as number;
+  }
+
+  /** Adds a topic that takes no new messages. Publishers use the last topic that has a row. */
+  prepend(topic: TopicId, row: Row): void {
+    const others = [...this.topics];
+    this.topics.clear();
+    for (const [one, tag] of [[topic, this.indexOf(row)] as const, ...others]) this.topics.set(one, tag);
   }
 }
 
@@ -188,6 +199,58 @@ export function* copyQueues(engine: Queues, locations: Locations, routes: Readon
       default:
         unknownRecord('queue', record);
     }
+}
+
+/** The priorities of a queue, and the next position of each lane that it has used. */
+export interface Lanes {
+  readonly priorityMax: number;
+  readonly ends: readonly number[];
+}
+
+/**
+ * Describes a queue's entries in one topic as shelves from which another queue takes them once that topic is no longer kept.
+ * @param lanes those of the other queue. If it has other priorities, all messages get its lowest priority.
+ */
+export function* asKeptShelves(
+  engine: Queues,
+  { window, settings }: Queue,
+  locations: Locations,
+  retag: Retag,
+  topic: TopicId,
+  lanes: Lanes = { priorityMax: settings.priorityMax, ends: [] },
+): Task<(IndexChange & { readonly type: 'spliced' })[]> {
+  const rewrite = queueRewriter(engine, locations, 0, retag);
+  const slots = [...window.slots]
+    .sort(byPosition)
+    .map((slot) => (slot.leaseId > 0 ? window.withPast(slot) : slot.entry));
+  const pieces = [
+    ...[...groupBy(slots, ({ position }) => laneOf(position)).values()].flatMap((all) =>
+      chunks(all, 100).map(Block.of),
+    ),
+    ...[...(window.shelves?.all ?? []), ...window.backlog.lanes].flatMap((index) => index.pieces),
+  ];
+  const ends = new Map(lanes.ends.map((end) => [laneOf(end), end]));
+  const changes: (IndexChange & { readonly type: 'spliced' })[] = [];
+  for (const piece of pieces) {
+    const lane = lanes.priorityMax === settings.priorityMax ? laneOf(piece.position) : lanes.priorityMax;
+    const first = ends.get(lane) ?? lane * LANE_POSITIONS;
+    const shift = first - piece.position;
+    const record = yield* rewrite({
+      type: 'spliced',
+      id: 0,
+      first,
+      last: piece.last + shift,
+      pieces: [piece.stored()],
+    });
+    if (record.type !== 'spliced' || record.pieces.length === 0) continue;
+    // A moved page is not checked for the id of its queue.
+    const moved = record.pieces.map((one) =>
+      one instanceof Uint8Array ? shiftEntries(one, shift) : new Page(one).moved(shift).stored(),
+    );
+    changes.push({ ...record, pieces: moved, shelf: keptShelf(topic, { lane }) });
+    ends.set(lane, record.last + 1);
+  }
+  return changes;
 }
 
 type SnapshotRecord = QueueRecord & {

@@ -273,11 +273,9 @@ export class ConsumerPlan {
       this.#consequences.add(
         `Topic ${name} gets back ${countText(delayed, 'delayed message')} and ${countText(repeats, 'repeating message')}.`,
       );
-    const waiting = backup.mapped.get(id) ?? [];
-    this.#dropped.push(...waiting);
-    if (waiting.length > 0)
+    if (backup.mapped.has(id))
       this.#consequences.add(
-        `AMQP queues and MQTT sessions do not get back their messages of ${name}, which stay readable in the topic.`,
+        `The AMQP queues and MQTT sessions that still exist get back the messages of ${name} that they had not finished at the backup, and may repeat others.`,
       );
     const newer = cluster.topics.get(name);
     if (newer === undefined) return;

@@ -3,6 +3,7 @@
 import { appendTo } from '../base/collections.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
 import { PartitionBacklog } from '../core/delivery/backlog.ts';
+import { isQueueId } from '../core/delivery/following.ts';
 import { Page, type Piece } from '../core/delivery/index/page.ts';
 import type { MoveRecord } from '../core/delivery/move.ts';
 import type { Queue, QueueEnvironment } from '../core/delivery/queue.ts';
@@ -67,7 +68,7 @@ export class Contents {
   /** By group, topic and partition. */
   readonly groups = new Map<string, Map<TopicId, Map<number, Position>>>();
   readonly queues = new Map<string, BackedUpQueue>();
-  /** The unfinished messages of AMQP queues and MQTT sessions, by topic. */
+  /** The unfinished messages of AMQP queues and MQTT sessions, for each topic that was routed to such consumers. */
   readonly mapped = new Map<TopicId, Dependent[]>();
   /** The topics for which the schedulers have any state. */
   readonly schedules = new Map<TopicId, { delayed: number; repeats: number }>();
@@ -149,6 +150,8 @@ export class Contents {
       this.moveTargets.add(this.#topicOf(record.target));
       this.moveSources.add(this.#topicOf(record.message.valueFrom?.log));
     }
+    for (const [topic, followers] of state.followers)
+      if (!this.mapped.has(topic) && ![...followers].every(isQueueId)) this.mapped.set(topic, []);
     for (const queue of state.visible()) {
       const { ref } = queue;
       if ('topic' in ref || ref.extension === undefined) this.#addNative(state, queue);

@@ -121,9 +121,11 @@ function recordOf({ backup, choice }: Restore, topic: Topic): object {
   return { type: 'topic', topic: choice.retention === false ? withoutRetention(topic) : topic, ends, routedTo };
 }
 
-function stateLogsFor({ manifest, schedules, moveTargets }: Contents, plan: ConsumerPlan): BackedUpLog[] {
-  const isWrittenLater = [...plan.filled.keys()].some((topic) => schedules.has(topic) || moveTargets.has(topic));
-  const isNeeded = isWrittenLater || plan.queues.length + plan.wholeQueues.length > 0;
+function stateLogsFor({ manifest, schedules, moveTargets, mapped }: Contents, plan: ConsumerPlan): BackedUpLog[] {
+  const hasState = [...plan.filled.keys()].some(
+    (topic) => schedules.has(topic) || moveTargets.has(topic) || mapped.has(topic),
+  );
+  const isNeeded = hasState || plan.queues.length + plan.wholeQueues.length > 0;
   return isNeeded ? manifest.logs.filter(({ log }) => COPIED_LOGS.includes(log)) : [];
 }
 
@@ -177,6 +179,7 @@ function stateFor(
     }),
     queues,
     wholeQueues,
+    mapped: [...filled].flatMap(([source, local]) => (backup.mapped.has(source) ? local : [])),
     logs: logs.map(({ log, begin, end }) => ({ log, begin, end })),
     markers: logs.length > 0 ? documents.list(FORMATS_DOCUMENTS).map(({ key }) => key) : [],
     definitions: [...queues, ...wholeQueues].flatMap((name) => documents.get(QUEUE_DOCUMENTS, name) ?? []).map(plain),

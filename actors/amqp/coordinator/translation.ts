@@ -38,6 +38,14 @@ export function* amqpItemsOf(engine: Queues): Generator<AmqpItem> {
   }
 }
 
+/** The rows of a coordinator's tags, and those of the topics that it routes. */
+export function amqpSourcesOf(engine: Queues): [AmqpSources, Map<TopicId, Source | undefined>] {
+  for (const record of recordsOf<AmqpRecord>(engine, AMQP_EXTENSION))
+    if (record.type === 'sources')
+      return [record.all, new Map(record.routed.map(([topic, tag]) => [topic, record.all[tag]]))];
+  return [[], new Map()];
+}
+
 function memberOf(record: AmqpRecord): string | undefined {
   if (record.type === 'exchange' || record.type === 'queue') return `${record.type}/${record.definition.name}`;
   if (record.type === 'policy') return `policy/${record.operator}/${record.name}`;
@@ -147,6 +155,12 @@ export class AmqpMerge {
       tags[tag] ??= this.#tableOf(log).indexOf(translateSource(sources[tag] as Source, ids));
       return tags[tag];
     };
+  }
+
+  /** Makes a coordinator route a topic of the other state. */
+  route(log: PartitionId, source: Source, ids: Pick<IdMap, 'topicOf'>): void {
+    const local = translateSource(source, ids);
+    this.#tableOf(log).prepend(local.topic, local);
   }
 
   addsQueue({ name, scope = '' }: IndexedQueueRef): boolean {

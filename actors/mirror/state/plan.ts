@@ -9,6 +9,7 @@ import type { Stage } from '../../../src/model/mirror/state.ts';
 import type { QueueRef } from '../../../src/model/queues/queue.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
 import type { MirrorHost } from '../host.ts';
+import type { Refill } from './refill.ts';
 import { counted, MQTT_UNIT, type Survey, scheduleUnit, titleOf, type Unit } from './survey.ts';
 
 /** Bounds each list of writers, which is part of a topic's record. */
@@ -32,6 +33,8 @@ export class Plan {
   readonly conflicts: string[] = [];
   readonly notCopied: string[] = [];
   readonly notes: string[] = [];
+  /** Set if a restore returns messages to AMQP queues and MQTT sessions. */
+  refill: Refill | undefined;
   readonly #host: MirrorHost;
   readonly #ownQueues: ReadonlyMap<string, Unit[]>;
   readonly #byDeadLetterTopic: ReadonlyMap<string | undefined, Unit[]>;
@@ -111,8 +114,11 @@ export class Plan {
   }
 
   /** For a restore: adopts these of the source's units in place of their namesakes. All else stays as it is. */
-  restore(units: readonly Unit[]): void {
+  restore(units: readonly Unit[], refill?: Refill): void {
     this.#isRestore = true;
+    this.refill = refill;
+    for (const { kind, logs } of refill ? this.own.units.values() : [])
+      if (kind === 'mqtt' || kind === 'vhost') for (const log of logs) this.logs.add(log);
     for (const unit of units) {
       this.#add(this.adopted, unit);
       for (const own of this.#rivalsOf(unit)) this.#add(this.dropped, own);

@@ -71,12 +71,20 @@ export class QueueMerge {
 
   *install(): Task {
     const outputs = this.#outputs;
-    for (const log of outputs.size > 0 ? new Set([...this.#source.side.queueLogs, ...outputs.keys()]) : []) {
+    const { refill } = this.#plan;
+    const merge = { outputs, amqp: this.#amqp, nextQueueId: () => ++this.#lastId };
+    if (refill)
+      for (const log of outputs.keys()) yield* this.#own.side.withQueues(log, (one) => refill.findReceivers(one));
+    for (const log of outputs.size > 0 || refill ? new Set([...this.#source.side.queueLogs, ...outputs.keys()]) : []) {
       const output = outputs.get(log);
       yield* this.#source.side.withQueues(log, (engine) => this.#adopt(engine, output));
+      if (refill) yield* this.#source.side.withQueues(log, (engine) => refill.collect(engine, merge));
       if (output) yield* this.#own.side.withQueues(log, (engine) => this.#keep(engine, output));
+      if (output && refill) yield* refill.write(output);
     }
     for (const output of outputs.values()) {
+      if (refill) yield* refill.write(output);
+      refill?.follow(output, merge);
       yield* output.addExtension(MQTT_EXTENSION, output.mqtt.finish());
       yield* output.addExtension(AMQP_EXTENSION, this.#amqp.finish(output.log));
       yield* output.finish(this.#lastId);

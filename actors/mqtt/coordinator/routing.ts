@@ -3,6 +3,7 @@
 import type { EnqueueOptions } from '../../../src/core/delivery/consumer.ts';
 import type { Match } from '../../../src/core/routing/matcher.ts';
 import type { StoredMessage } from '../../../src/model/message.ts';
+import { RESTORED_FROM } from '../../../src/model/operations/restored-topics.ts';
 import { tagOf } from '../../../src/protocols/mqtt/delivery-tag.ts';
 import type { TopicName } from '../../../src/protocols/mqtt/name-cache.ts';
 import { HEADER, isPlain, isRetained, qosOf } from '../../../src/protocols/mqtt/records.ts';
@@ -125,12 +126,19 @@ export class Routing {
     totals.receivedPayloadBytes += payloadBytes;
   }
 
+  /** Routing goes through the last records of a restored topic again. Those must not replace newer retained messages. */
+  #isRestored({ topic, partition, offset }: StoredMessage): boolean {
+    const { configText, resumedAt } = this.#environment.host.topics.get(topic) ?? {};
+    return configText?.[RESTORED_FROM] !== undefined && offset < (resumedAt?.[partition] ?? 0);
+  }
+
   /** The store's coordinator always follows the topics, so it also does the counting. */
-  #passToStore(store: RetainedStore, { topic, value }: StoredMessage, add: Add): void {
+  #passToStore(store: RetainedStore, message: StoredMessage, add: Add): void {
+    const { topic, value } = message;
     const { totals } = this.#environment;
     const prefix = this.#prefix;
     const isForStore = prefix === undefined ? topic === this.#sources.retainedTopic : this.#retain;
-    const queue = isForStore ? store.queueFor(this.#name?.text, topic) : undefined;
+    const queue = isForStore && !this.#isRestored(message) ? store.queueFor(this.#name?.text, topic) : undefined;
     if (queue !== undefined) add(queue, { tag: prefix ?? 0 });
     if (this.#name !== null) {
       totals.received++;

@@ -15,7 +15,8 @@ import { RETAINED_QUEUE } from './sources.ts';
 export type MqttItem =
   | { readonly kind: 'sources'; readonly prefixes: readonly string[]; readonly topics: readonly TopicId[] }
   | { readonly kind: 'retained'; readonly sourceLog: PartitionId }
-  | { readonly kind: 'session' | 'other' };
+  | { readonly kind: 'session'; readonly client: string; readonly user: string | undefined }
+  | { readonly kind: 'other' };
 
 export function* mqttItemsOf(engine: Queues): Generator<MqttItem> {
   for (const record of recordsOf<MqttRecord>(engine, MQTT_EXTENSION)) {
@@ -24,8 +25,18 @@ export function* mqttItemsOf(engine: Queues): Generator<MqttItem> {
     else if (record.type === 'retained' || record.type === 'retainedBlock')
       for (const { sourceLog } of record.type === 'retained' ? [record] : unpack(record))
         yield { kind: 'retained', sourceLog };
-    else yield { kind: record.type === 'session' ? 'session' : 'other' };
+    else
+      yield record.type === 'session'
+        ? { kind: 'session', client: record.client, user: record.user }
+        : { kind: 'other' };
   }
+}
+
+/** The prefix of each topic that a coordinator routes. */
+export function mqttPrefixesOf(engine: Queues): Map<TopicId, string | undefined> {
+  for (const record of recordsOf<MqttRecord>(engine, MQTT_EXTENSION))
+    if (record.type === 'sources') return new Map(record.topics.map(([topic, tag]) => [topic, record.prefixes[tag]]));
+  return new Map();
 }
 
 /**
@@ -137,6 +148,10 @@ export class MqttMerge {
   /** A snapshot has no other record with the id of a will. */
   #renumbered(record: MqttRecord): MqttRecord {
     return record.type === 'will' ? { ...record, id: ++this.#wills } : record;
+  }
+
+  route(topic: TopicId, prefix: string): void {
+    this.#prefixes.prepend(topic, prefix);
   }
 
   keepsQueue({ name, scope = '' }: IndexedQueueRef): boolean {

@@ -149,7 +149,7 @@ function fitsInPlace({ window }: Queue, kept: QueueIndex): boolean {
   const home = window.indexAt(origin);
   if ((home?.pieces[home.placeOf(first)]?.position ?? Number.POSITIVE_INFINITY) <= last) return false;
   if ('shelf' in origin) return true;
-  const isLater = (position: number): boolean => laneOf(position) === origin.lane && position > first;
+  const isLater = (position: number): boolean => laneOf(position) === origin.lane && position >= first;
   const isAhead = ({ shelf, pieces }: QueueIndex): boolean =>
     pieces.some((piece) => {
       if (deferredKindOf(shelf) === undefined) return isLater(piece.last);

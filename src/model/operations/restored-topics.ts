@@ -104,6 +104,8 @@ export interface RestoredState {
   /** The queues that return in the filled topics, and those that also return in the staying ones. */
   readonly queues: readonly string[];
   readonly wholeQueues: readonly string[];
+  /** The filled topics whose messages return to AMQP queues and MQTT sessions. */
+  readonly mapped?: readonly TopicId[];
   /** The state logs in the hidden topic. Empty if no queue or delayed message returns. */
   readonly logs: readonly { readonly log: PartitionId; readonly begin: number; readonly end: number }[];
   /** The backup's format markers. Only a node of 0.6.0 reads them. */

@@ -51,6 +51,7 @@ export const restoredState = struct<RestoredState>({
   ),
   queues: all(anyString),
   wholeQueues: all(anyString),
+  mapped: optional(all(natural())),
   logs: all(
     struct<RestoredState['logs'][number]>({
       log: integer(COPIED_LOGS[0] as number, COPIED_LOGS.at(-1) as number),

@@ -4,8 +4,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import amqplib from 'amqplib';
 import anyTest from 'ava';
-import { connectAsync } from 'mqtt';
+import { connectAsync, connect as connectMqtt } from 'mqtt';
 import { restoreTopics } from '../../../src/backup/restore-topics.ts';
 import type { TopicChoice } from '../../../src/backup/selective.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -24,9 +25,9 @@ import { until } from '../../support/until.ts';
 const test = anyTest.serial;
 const folder = mkdtempSync(join(tmpdir(), 'callboard-restore-'));
 const backups = join(folder, 'backups');
-const mqttPort = await freePort();
+const [mqttPort, amqpPort] = [await freePort(), await freePort()];
 const node = await startNode({
-  ...{ 'native.port': 0, 'kafka.port': 0, 'admin.port': 0, 'mqtt.port': mqttPort },
+  ...{ 'native.port': 0, 'kafka.port': 0, 'admin.port': 0, 'mqtt.port': mqttPort, 'amqp.port': amqpPort },
   data: join(folder, 'data'),
   plugins: fileURLToPath(new URL('../../support/dependents/plugins/accounts.ts', import.meta.url)),
   shards: 2,
@@ -128,7 +129,7 @@ test('groups, queues, schedules and mappings continue where the backup had them'
     preview.json.impact.notes.join(),
     /group billing, with 1 message unfinished.*1 delayed message and 1 repeating/,
   );
-  t.deepEqual(preview.json.impact.effects, [{ kind: 'mqtt session', name: 'meter', dropped: 4, repeated: 0 }]);
+  t.deepEqual(preview.json.impact.effects, []);
   await t.throwsAsync(admin.describeTopic('orders'), { code: 'UNKNOWN_TOPIC' });
   t.like(await restore('--topics orders'), { code: 0, json: { restored: ['orders'], impact: preview.json.impact } });
   t.deepEqual((await admin.describeTopic('orders')).topic.settings, settings);
@@ -140,6 +141,13 @@ test('groups, queues, schedules and mappings continue where the backup had them'
     await admin.scheduled.reschedule(handle, { delayMs: 0 });
   await until(async () => (await valuesOf('orders')) === 'abcdL');
 
+  let resumed = '';
+  const meter = connectMqtt(url, login).on('message', (_, value) => {
+    resumed += value;
+  });
+  await until(() => resumed === 'abcdL');
+  await meter.endAsync();
+
   const received: string[] = [];
   const session = await connectAsync(url, { ...login, clientId: 'watcher' });
   t.teardown(() => session.endAsync());
@@ -150,6 +158,78 @@ test('groups, queues, schedules and mappings continue where the backup had them'
 
   t.like(await restore('--topics orders'), { code: 0, json: { unchanged: ['orders'] } });
   t.is(await readyIn('shipping'), 2);
+});
+
+test('AMQP queues get back their unfinished messages, before those of a newer topic, and keep those of others', async (t) => {
+  const connection = await amqplib.connect(`amqp://admin:${PASSWORD}@127.0.0.1:${amqpPort}`);
+  t.teardown(() => connection.close());
+  const channel = await connection.createConfirmChannel();
+  const createTopic = () => admin.createTopic('alarms', { settings: { amqpExchange: 'alarms' } });
+  await createTopic();
+  await channel.assertExchange('alarms', 'fanout');
+  for (const queue of ['first', 'second', 'ended']) {
+    await channel.assertQueue(queue, { maxPriority: 3 });
+    await channel.bindQueue(queue, 'alarms', '');
+  }
+  async function publish(values: string, priority = 0): Promise<void> {
+    for (const value of values) channel.publish('alarms', '', Buffer.from(value), { priority });
+    await channel.waitForConfirms();
+  }
+  async function drain(queue: string): Promise<string> {
+    const message = await channel.get(queue, { noAck: true });
+    return message ? message.content + (await drain(queue)) : '';
+  }
+  await publish('ab');
+  await publish('!', 3);
+  t.is(await drain('second'), '!ab');
+  // This waits until the acknowledgements are logged.
+  await channel.bindQueue('second', 'alarms', 'again');
+  await publish('c');
+  await backUp();
+  await channel.deleteQueue('ended');
+  await admin.undo.forget((await admin.deleteTopic('alarms')).undo?.id ?? '');
+  await createTopic();
+  await send('alarms', 'n');
+  channel.sendToQueue('first', Buffer.from('X'));
+  await channel.waitForConfirms();
+
+  const { json } = await restore('--topics alarms');
+  t.regex(json.notes.join(), /of the restored messages belonged to AMQP queue ended/);
+  await until(async () => (await channel.checkQueue('first')).messageCount === 6);
+  t.deepEqual([await drain('first'), await drain('second')], ['!Xabcn', 'cn']);
+});
+
+test('MQTT sessions get back their unfinished messages, and a newer retained message stays', async (t) => {
+  const url = `mqtt://127.0.0.1:${mqttPort}`;
+  const login = { username: 'admin', password: PASSWORD, clean: false };
+  await admin.createTopic('house', { settings: { mqttPrefix: 'house' } });
+  const publisher = await connectAsync(url, { ...login, clean: true });
+  t.teardown(() => publisher.endAsync());
+  const publish = (value: string, retain = false) => publisher.publishAsync('house/lamp', value, { qos: 1, retain });
+  /** Connects a session, and returns what it gets up to a message that is published afterwards. */
+  async function visit(clientId: string, last: string, subscribes = false): Promise<string> {
+    let received = '';
+    const session = connectMqtt(url, { ...login, clientId }).on('message', (_, value) => {
+      received += value;
+    });
+    await session.subscribeAsync(subscribes ? 'house/lamp' : 'none', { qos: 1 });
+    await publish(last);
+    await until(() => received.endsWith(last));
+    await session.unsubscribeAsync('none');
+    await session.endAsync();
+    return received;
+  }
+  await visit('away', 'a', true);
+  await visit('back', 'b', true);
+  await publish('c', true);
+  await backUp();
+  await publish('D', true);
+  t.is(await visit('back', 'e'), 'cDe');
+  await admin.undo.forget((await admin.deleteTopic('house')).undo?.id ?? '');
+
+  t.like(await restore('--topics house'), { code: 0 });
+  t.deepEqual([await visit('away', 'f'), await visit('back', 'g')], ['bcf', 'cfg']);
+  t.is(await visit('new', 'h', true), 'Dh');
 });
 
 test('a job queue gets back exactly its unfinished jobs, with their delays', async (t) => {
