@@ -117,8 +117,8 @@ export class Plan {
   restore(units: readonly Unit[], refill?: Refill): void {
     this.#isRestore = true;
     this.refill = refill;
-    for (const { kind, logs } of refill ? this.own.units.values() : [])
-      if (kind === 'mqtt' || kind === 'vhost') for (const log of logs) this.logs.add(log);
+    for (const { key } of refill?.unitsIn(this.theirs) ?? [])
+      for (const log of this.own.units.get(key)?.logs ?? []) this.logs.add(log);
     for (const unit of units) {
       this.#add(this.adopted, unit);
       for (const own of this.#rivalsOf(unit)) this.#add(this.dropped, own);

@@ -24,6 +24,7 @@ import type { Engine } from '../../queue-coordinator/engine.ts';
 import { asKeptShelves, type Lanes, type MergedState } from '../../queue-coordinator/translation.ts';
 import { Entries } from './entries.ts';
 import type { Side } from './side.ts';
+import type { Survey, Unit } from './survey.ts';
 
 type Output = MergedState & { readonly mqtt: MqttMerge };
 
@@ -76,6 +77,15 @@ export class Refill {
       (one) =>
         `${one.unconsumed} of the restored messages belonged to ${consumerText(one)}, now missing or of another user; they can be read from their topic`,
     );
+  }
+
+  /** The backup's MQTT and virtual hosts that routed the topics. Any of them may have messages of a topic that none routed. */
+  unitsIn({ units }: Survey): Unit[] {
+    const all = [...units.values()].filter(({ kind }) => kind === 'mqtt' || kind === 'vhost');
+    return this.#filled.flatMap(({ topic }) => {
+      const routing = all.filter(({ topics }) => topics.has(topic.id));
+      return routing.length > 0 ? routing : all;
+    });
   }
 
   /** Call first, for each of this cluster's coordinators. */
