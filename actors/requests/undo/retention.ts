@@ -68,7 +68,7 @@ function* skippedBy(
   spans: readonly OffsetSpan[],
 ): Task<Effect[]> {
   const topics = all.filter(({ id }) => spans.some(({ topic }) => topic === id));
-  if (topics.length === 0 || entry.dropped.length === 0) return [];
+  if (topics.length === 0) return [];
   // The queue coordinators respond once they have begun to return the messages.
   const waiting = yield* survey.consumers(topics, spans, false);
   if (entry.dropped.some((one) => isRefilled(context, one))) survey.note(REFILLED);

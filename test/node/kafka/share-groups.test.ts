@@ -69,6 +69,20 @@ test('a released record returns with a higher delivery count, and accepted or re
   t.deepEqual(await fetch(4), [{ firstOffset: 1, lastOffset: 1, deliveryCount: 2 }]);
 });
 
+test('a share group that went on while its topic was emptied gets its records back with the undo', async (t) => {
+  await using client = await connect({ server: own.node.native });
+  await client.admin().createTopic('emptied', { settings: { engine: 'local' } });
+  const { wire, fetch, ack } = await join(t, 'emptied');
+  await alter(wire, resources.GROUP, 'emptied', [RESET, operations.SET, 'earliest']);
+  await fetch(0);
+  await ack(1, 2, 1, 2);
+  const { undo } = await client.admin().emptyTopic('emptied');
+  await client.producer().send({ topic: 'emptied', value: 'd' });
+  t.deepEqual(await fetch(2), [range(3, 3)]);
+  await client.admin().undo.apply(undo?.id ?? '');
+  t.deepEqual(await fetch(3), [range(0, 0), range(2, 2)]);
+});
+
 test('a share group starts at the end, and can be reset and deleted only when it is empty', async (t) => {
   const groupId = 'admin';
   const { wire, fetch, heartbeat } = await join(t, groupId);

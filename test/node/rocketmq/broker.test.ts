@@ -258,6 +258,19 @@ test('a queue with limits cannot be popped', async (t) => {
   t.regex((await wire.pop('limited')).remark ?? '', /has concurrencyMax/);
 });
 
+test('a POP group that went on while its topic was emptied gets its messages back with the undo', async (t) => {
+  const topic = 'emptied';
+  await native.admin().createTopic(topic, { settings: { engine: 'local' } });
+  await wire.send(topic, 'retried');
+  t.deepEqual(bodiesOf(await wire.pop(topic, { invisibleTime: 1 })), ['retried']);
+  await wire.send(topic, 'waiting');
+  const { undo } = await native.admin().emptyTopic(topic);
+  await wire.send(topic, 'later');
+  await until(async () => bodiesOf(await wire.pop(topic, { invisibleTime: 600_000 })).includes('later'));
+  await native.admin().undo.apply(undo?.id ?? '');
+  t.deepEqual(bodiesOf(await wire.pop(topic)), ['retried', 'waiting']);
+});
+
 test('a popped message reappears after its invisible time, and only its newest handle works', async (t) => {
   const topic = 'popped';
   await wire.send(topic, 'work');
