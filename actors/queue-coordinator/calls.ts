@@ -312,7 +312,7 @@ export class QueueCalls {
   ): void {
     const { backlog } = queue.window;
     const catchUp = (begin: number): void => this.#catchUp(queue, caller, (end) => then(end, begin));
-    if (backlog.indexed) catchUp(0);
+    if (backlog.indexed) this.#engine.hidden.whenCurrent(queue, () => catchUp(0));
     else
       this.#engine.reader.find(backlog.log, 'begin', (found) => {
         if (found.type === 'found') catchUp(found.offset);

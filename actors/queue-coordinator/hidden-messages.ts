@@ -113,11 +113,25 @@ export class HiddenMessages {
       const watch = this.#watches.get(topic);
       return watch?.holders.size && begin < (watch.starts.get(log) ?? Number.POSITIVE_INFINITY) ? watch : [];
     });
-    gatherEach(
-      [...new Set(moved)],
-      (watch, done: (none?: undefined) => void) => this.#pollSoon(watch, 0).waiting.push(done),
-      then,
-    );
+    this.#whenPolled([...new Set(moved)], then);
+  }
+
+  /** Calls back once an indexed queue has followed the present starts of its topics. */
+  whenCurrent(queue: Queue, then: () => void): void {
+    const { followers } = this.#engine.state;
+    const watches = [...this.#watches.values()].filter(({ topic }) => followers.get(topic)?.has(queue.id));
+    this.#whenPolled(watches, () => {
+      this.tend(queue);
+      then();
+    });
+  }
+
+  #whenPolled(watches: readonly Watch[], then: () => void): void {
+    const poll = (watch: Watch, done: (none?: undefined) => void): void => {
+      watch.waiting.push(done);
+      this.#poll(watch);
+    };
+    gatherEach(watches, poll, () => then());
   }
 
   /** Call for each queue that has been woken. */
@@ -139,7 +153,9 @@ export class HiddenMessages {
       const mixed = hideEntries(queue, isRetainedStore(queue) ? null : topic, starts, this.#engine);
       if (mixed !== undefined) this.#engine.pages.load(queue, mixed, { wake: () => this.#wake(queue, watch) });
     } else hideOffsets(queue, backlog, starts.get(backlog.log) ?? 0, this.#applierOf(queue));
-    if (topicsHiddenIn(queue).includes(topic)) watch.holders.add(queue);
+    // The watch may have ended while a page was loaded.
+    if (this.#watches.get(topic) !== watch) this.adopt(queue);
+    else if (topicsHiddenIn(queue).includes(topic)) watch.holders.add(queue);
   }
 
   /** Returns true if more messages are to return. The queue is then woken. */
@@ -186,9 +202,9 @@ export class HiddenMessages {
     return watch;
   }
 
-  #pollSoon(watch: Watch, withinMs = PAUSE_MS_MIN): Watch {
+  #pollSoon(watch: Watch): Watch {
     watch.pauseMs = PAUSE_MS_MIN;
-    watch.timer.within(withinMs);
+    watch.timer.within(PAUSE_MS_MIN);
     return watch;
   }
 
@@ -205,7 +221,8 @@ export class HiddenMessages {
         watch.isPolling = false;
         this.#follow(watch, logs, replies);
         for (const then of waiting) then();
-        watch.pauseMs = Math.min(PAUSE_MS_MAX, 2 * watch.pauseMs);
+        // A request must not stretch the pauses that follow a change.
+        if (waiting.length === 0) watch.pauseMs = Math.min(PAUSE_MS_MAX, 2 * watch.pauseMs);
         if (watch.waiting.length > 0) watch.timer.within(0);
         else if (watch.holders.size > 0 || this.#mayHide(watch.topic)) watch.timer.within(watch.pauseMs);
         else {

@@ -17,7 +17,6 @@ import { AMQP_EXTENSION } from '../../amqp/contract.ts';
 import { type AmqpMerge, type AmqpSources, amqpSourcesOf } from '../../amqp/coordinator/translation.ts';
 import type { Task } from '../../messaging/task.ts';
 import { MQTT_EXTENSION } from '../../mqtt/contract.ts';
-import { RETAINED_QUEUE } from '../../mqtt/coordinator/sources.ts';
 import { type MqttMerge, mqttItemsOf, mqttPrefixesOf } from '../../mqtt/coordinator/translation.ts';
 import { unfinishedIn } from '../../queue-coordinator/backlogs.ts';
 import type { Engine } from '../../queue-coordinator/engine.ts';
@@ -55,7 +54,7 @@ interface Filled {
 }
 
 const isRefillable = ({ extension, ref }: Queue): boolean =>
-  extension === AMQP_EXTENSION || (extension === MQTT_EXTENSION && ref.name !== RETAINED_QUEUE);
+  extension === AMQP_EXTENSION || (extension === MQTT_EXTENSION && ref.name !== 'retained');
 
 export class Refill {
   readonly #filled: readonly Filled[];
