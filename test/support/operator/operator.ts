@@ -65,7 +65,7 @@ const ATTEMPTS_MAX = 8;
 const RETRY_MS = 500;
 const PAUSE_ADVICE = /callboard (?:connector pause|plugin disable) ([\w-]+)/g;
 
-const DENIED = /_DENIED|AUTHORIZATION_FAILED/;
+const DENIED = /_DENIED|AUTHORIZATION_FAILED|has no \w+ right/;
 const UNDO_UNAVAILABLE = /UNDO_UNAVAILABLE/;
 
 const quoted = (word: string): string => (/^[\w./:=,-]+$/.test(word) ? word : `'${word}'`);

@@ -134,7 +134,8 @@ export function planWithStandby(seed: number, length: number, layout: Layout): S
 
 /** Replaces every other step by one whose name matches, and leaves the standby's steps in their places. */
 export function favour(steps: readonly Step[], pattern: RegExp, layout: Layout): Step[] {
-  const actions = ACTIONS.filter((one) => pattern.test(one.name) && isPossible(one, layout));
+  const matching = ACTIONS.filter((one) => pattern.test(one.name) && isPossible(one, layout));
+  const actions = matching.filter((one) => layout.hasStandby || !STANDBY_ACTIONS.includes(one));
   return steps.map((step, index) => {
     if (index % 2 === 1 || STANDBY_ACTIONS.includes(step.action)) return step;
     const random = new SeededRandom(step.seed);

@@ -102,7 +102,8 @@ async function fillDisk(operator: Operator): Promise<void> {
 }
 
 /**
- * Runs the commands that an undo names for the consumers that have skipped messages, and excuses the others that it names.
+ * Runs the commands that an undo names for the groups that have skipped messages, and excuses the other groups that it
+ * names. Queues and sessions get their messages back without help.
  * @param isSpared whether the mistake itself must have left the consumer's messages alone.
  */
 async function followNotes(
@@ -118,7 +119,8 @@ async function followNotes(
       const isNamed = effects.some(({ name, dropped }) => dropped > 0 && [reader.name, ''].includes(name));
       if (cli !== undefined) await operator.app.stopClient(reader);
       if (cli !== undefined && (await operator.plainly.run({ cli }))) operator.mayRepeat(reader, inTopic(topic));
-      else if (isNamed && !isSpared(reader, topic)) operator.mayDrop(reader, inTopic(topic));
+      else if (isNamed && reader.group !== undefined && !isSpared(reader, topic))
+        operator.mayDrop(reader, inTopic(topic));
     }
 }
 
