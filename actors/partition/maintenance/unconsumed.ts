@@ -11,7 +11,7 @@ import { type Fault, fault } from '../../../src/model/faults.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
 import { hasPresetLimit } from '../../../src/model/mqtt/mapping.ts';
 import { HOLDERS_MAX, type Holder } from '../../../src/model/topics/holders.ts';
-import { waitsFor } from '../../../src/model/topics/topic.ts';
+import { type TopicSettings, waitsFor } from '../../../src/model/topics/topic.ts';
 import { queueLogsInUse } from '../../delivery/in-use.ts';
 import { coordinatorsOf, needsOf } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
@@ -33,6 +33,9 @@ export interface UnconsumedOwner {
 interface Round {
   readonly query: RetentionQuery;
   readonly expired: number;
+  /** The log's settings, and the offset below which a shortened retention would hide records, when it began. */
+  readonly settings: TopicSettings;
+  readonly hiddenTo: number;
   /** Consumed records go although they have not expired. */
   readonly isEarly: boolean;
   /** The answers may then lack consumers that have arrived since, as in a promotion. */
@@ -135,7 +138,8 @@ export class UnconsumedRetention {
   #finish(round: Round): void {
     const { log, metadata } = this.#owner;
     this.#round = null;
-    const isOutdated = round.query.isWorkOnly && waitsFor(log.settings) === 'all';
+    // The retention may have been raised meanwhile, as by an undo, which the log's settings learn of last.
+    const isOutdated = round.settings !== log.settings || round.hiddenTo > this.#owner.expiredTo();
     if (this.#popGroups.hasLostQueue || isOutdated || (round.wasKept && !this.#owner.isKept())) {
       this.request();
       return;
@@ -196,7 +200,8 @@ export class UnconsumedRetention {
     };
     const coordinators = coordinatorsOf(metadata, identity === null ? 'none' : consumers);
     const wasKept = this.#owner.isKept();
-    this.#round = { query, expired, isEarly, wasKept, coordinators: coordinators.length, answers: [] };
+    const rules = { settings: log.settings, hiddenTo: this.#owner.expiredTo() };
+    this.#round = { query, expired, ...rules, isEarly, wasKept, coordinators: coordinators.length, answers: [] };
     if (coordinators.length === 0 && identity !== null) return void this.#finish(this.#round);
     for (const coordinator of coordinators) this.#context.send(coordinator as Address<RetentionQuery>, query);
     this.#context.after(ROUND_TIMEOUT_MS, () => {
