@@ -4,6 +4,7 @@ import { componentsOf, stopCommandOf, titleOf } from '../../model/components/com
 import { STORE_SOURCE } from '../../model/components/plugins.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../model/faults.ts';
 import { isRestoreLink } from '../../model/mirror/link.ts';
+import { RETAINED_TOPIC_MARK } from '../../model/mqtt/mapping.ts';
 import {
   existsText,
   groupOfState,
@@ -85,7 +86,9 @@ export function decideTopicRestore(
   if (ends !== undefined) {
     // A component's present state is deleted only after the restored one has been copied.
     const merged = before && groupOfState(name) === undefined ? mergeRefusal(before, source) : null;
-    const refusal = checkRestorable(catalog, name, defaults) ?? merged;
+    // The index of retained messages is not restored, and would not know the records.
+    const mayBePreset = source.settings.mqttPrefix !== RETAINED_TOPIC_MARK;
+    const refusal = checkRestorable(catalog, name, mayBePreset ? {} : defaults) ?? merged;
     if (refusal !== null) return { ok: false, fault: refusal };
     return beginHiddenTopic(catalog, { ...source, settings: fitted }, { ends, routedTo }, newTopic, notes);
   }
@@ -118,7 +121,7 @@ function configTextOf({ id, configText }: Topic, backup: string, withConsumers: 
   };
 }
 
-function checkRestorable(catalog: Catalog, name: string, { presets }: TopicDefaults): Fault | null {
+function checkRestorable(catalog: Catalog, name: string, { presets }: Pick<TopicDefaults, 'presets'>): Fault | null {
   const owner = componentsOf(catalog.shared.documents).ownerOfState(name);
   if (owner?.isEnabled)
     return fault(

@@ -202,17 +202,16 @@ test('AMQP queues get back their unfinished messages, before those of a newer to
 test('MQTT sessions get back their unfinished messages, and a newer retained message stays', async (t) => {
   const url = `mqtt://127.0.0.1:${mqttPort}`;
   const login = { username: 'admin', password: PASSWORD, clean: false };
-  await admin.createTopic('house', { settings: { mqttPrefix: 'house' } });
   const publisher = await connectAsync(url, { ...login, clean: true });
   t.teardown(() => publisher.endAsync());
-  const publish = (value: string, retain = false) => publisher.publishAsync('house/lamp', value, { qos: 1, retain });
+  const publish = (value: string, retain = false) => publisher.publishAsync('lamp', value, { qos: 1, retain });
   /** Connects a session, and returns what it gets up to a message that is published afterwards. */
   async function visit(clientId: string, last: string, subscribes = false): Promise<string> {
     let received = '';
     const session = connectMqtt(url, { ...login, clientId }).on('message', (_, value) => {
       received += value;
     });
-    await session.subscribeAsync(subscribes ? 'house/lamp' : 'none', { qos: 1 });
+    await session.subscribeAsync(subscribes ? 'lamp' : 'none', { qos: 1 });
     await publish(last);
     await until(() => received.endsWith(last));
     await session.unsubscribeAsync('none');
@@ -225,9 +224,9 @@ test('MQTT sessions get back their unfinished messages, and a newer retained mes
   await backUp();
   await publish('D', true);
   t.is(await visit('back', 'e'), 'cDe');
-  await admin.undo.forget((await admin.deleteTopic('house')).undo?.id ?? '');
+  await admin.undo.forget((await admin.deleteTopic('mqtt')).undo?.id ?? '');
 
-  t.like(await restore('--topics house'), { code: 0 });
+  t.like(await restore('--topics mqtt'), { code: 0 });
   t.deepEqual([await visit('away', 'f'), await visit('back', 'g')], ['bcf', 'cfg']);
   t.is(await visit('new', 'h', true), 'Dh');
 });
