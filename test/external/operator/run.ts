@@ -5,11 +5,13 @@
  * that step to drop or repeat. A refusal or a dry run allows nothing, and the numbers that a dry run reports must agree
  * with the ledger.
  *
- * Some steps let weeks pass, ban a user, add a partition or crash a consumer. None of that is a limit or a command that
+ * Some steps let weeks pass, lock a user out, add a partition or crash a consumer. None of that is a limit or a command that
  * a user chose, so the only losses allowed are those that Kafka's groups and share groups have too.
  *
  * Some steps make a mistake and undo it, with a crash, a restart or a full disk in between. They are allowed no loss,
  * unless the entry was given up or forgotten.
+ *
+ * A seed also draws its tiered and archived topics, and may act as an app's user, or run with little disk or memory.
  *
  * At the end, the test resumes everything and waits for the consumers. It fails if a message is missing or repeated
  * beyond those allowances, or if a consumer's status is not true. It then runs the seed again with fewer steps, and

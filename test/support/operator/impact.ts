@@ -79,7 +79,7 @@ export function checkDeleted(app: Application, report: Report, topic: string): v
 /** Checks what a deletion of each topic would drop, for whatever backlogs the steps have left. Needs settled consumers. */
 export async function previewDeletions(app: Application): Promise<void> {
   for (const topic of Object.keys(TOPICS).filter((one) => app.topics.has(one))) {
-    const command = `topic delete ${topic} --dry-run`;
+    const command = `topic delete ${topic} --dry-run${app.site.layout.shortage === 'disk' ? ' --final' : ''}`;
     const { status, json } = await app.site.cli([...command.split(' '), '--json']);
     if (status !== 'done') continue;
     checkDeleted(app, { command, json }, topic);

@@ -158,14 +158,10 @@ async function deleteAndRestore(operator: Operator, topic: string, isRecreated: 
   const backup = app.topics.has(topic) ? await backUpNow(operator, topic) : null;
   if (backup === null || !(await operator.plainly.run({ cli: `topic delete ${topic} --yes` }))) return;
   app.ledger.lose(backup.unsaved());
-  const deletedAt = app.ledger.size;
   if (isRecreated) await app.send(topic).then(() => app.send(topic));
   await restore(operator, '--topics', topic);
   for (const reader of readersOf(topic)) {
     operator.mayRepeat(reader, backup.mayComeAgain);
-    // The restore names the messages that AMQP queues and MQTT sessions do not get back.
-    if (reader.kind === 'mqtt' || reader.kind === 'amqp')
-      operator.mayDrop(reader, ({ message }) => message.topic === topic && message.id < deletedAt);
     // kafkajs leaves its group when its topic is deleted.
     if (reader.name === 'shop.billing') await app.stopClient(reader);
   }
