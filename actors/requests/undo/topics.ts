@@ -1,5 +1,6 @@
 /** Keeps a deleted topic for undo, and brings it back. src/core/catalog/topic-undo.ts has the catalog's side. */
 
+import { onNode } from '../../../runtime/address.ts';
 import { groupBy } from '../../../src/base/collections.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { permits } from '../../../src/core/access/rules.ts';
@@ -8,6 +9,7 @@ import type { TopicUndoStep } from '../../../src/core/catalog/topic-undo.ts';
 import { CLUSTER, type Principal } from '../../../src/model/access/access.ts';
 import { appOfTopic } from '../../../src/model/budgets/app.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import { nodesOf } from '../../../src/model/metadata/cluster.ts';
 import { isStoredOn } from '../../../src/model/metadata/replicas.ts';
 import { handlesMessages, NO_ANSWER } from '../../../src/model/operations/dependents.ts';
@@ -16,7 +18,6 @@ import { messagesText, stillUndoing } from '../../../src/model/operations/impact
 import { shorteningsOf } from '../../../src/model/operations/shortened-retention.ts';
 import { type TopicUndo, undoEntry } from '../../../src/model/operations/undo.ts';
 import type { Topic } from '../../../src/model/topics/topic.ts';
-import { showBytes } from '../../../src/model/units.ts';
 import type { RequestOf } from '../../../src/requests/request.ts';
 import { ask, type Task } from '../../messaging/task.ts';
 import { type MetadataRequest, metadataCacheAddress, type UnusedReport } from '../../metadata-cache/contract.ts';
@@ -65,10 +66,10 @@ export function* isUnused({ metadata, actor, node, shards, monotonic }: RequestC
     const group = metadata.cluster.groupOf(log);
     return (group === undefined ? [node] : nodesOf(group)).map((holder) => {
       const count = holder === node ? shards : metadata.cluster.nodes.get(holder)?.shardTokens.length || 1;
-      return { log, cache: metadataCacheAddress(holder, log % count) };
+      return { log, cache: onNode(node, metadataCacheAddress(holder, log % count)) };
     });
   });
-  const byCache = [...groupBy(places, ({ cache }) => `${cache.node} ${cache.name}`).values()];
+  const byCache = [...groupBy(places, ({ cache }) => cache.name).values()];
   const checks = byCache.map((own) => {
     const request = { type: 'checkUnused', partitions: own.map(({ log }) => log) } as const;
     return ask<MetadataRequest, UnusedReport>(actor, own[0].cache, request, monotonic() + UNUSED_MS_MAX);
@@ -176,7 +177,7 @@ function* begin(context: RequestContext, undo: string, validateOnly: boolean): T
       ...impact,
       notes: [
         ...impact.notes,
-        `Copying them takes about ${showBytes(Math.ceil(bytes))} of disk space for each replica, until the undo is done.`,
+        `Copying them takes about ${mibText(bytes)} of disk space for each replica, until the undo is done.`,
       ],
     });
   const merge = { node, newer: newer.id, ranges, copied, total };
@@ -184,6 +185,8 @@ function* begin(context: RequestContext, undo: string, validateOnly: boolean): T
   actor.send(undoKeeperAddress(node), { type: 'wake' });
   return begun.ok ? ok(impact) : begun;
 }
+
+const mibText = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
 
 /** The copy must fit without pushing out other entries. */
 function* checkRoom(context: RequestContext, { name, partitions }: Topic, bytes: number): Task<Fault | null> {
@@ -195,7 +198,7 @@ function* checkRoom(context: RequestContext, { name, partitions }: Topic, bytes:
       return {
         ...fault(
           'DISK_FULL',
-          `the undo has to copy the new topic ${name}, which takes about ${showBytes(needed)} on node ${node}, and only ${showBytes(room)} can be spared there`,
+          `the undo has to copy the new topic ${name}, which takes about ${mibText(needed)} on node ${node}, and only ${mibText(room)} can be spared there`,
         ),
         hint: 'The deleted topic is still kept. Free some disk space, or save the new messages and delete the new topic with --final.',
       };

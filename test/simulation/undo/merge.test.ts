@@ -1,6 +1,7 @@
 /** The undo of a deletion whose name was taken checks that its copy fits, and then needs neither its client nor its node. */
 import test from 'ava';
 import { FreeSpace } from '../../../src/core/log/free-space.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import { type TopicUndo, undoEntry } from '../../../src/model/operations/undo.ts';
 import { SimulatedCluster } from '../../../src/testing/simulation/cluster.ts';
 import { fillDisks } from '../../../src/testing/simulation/faults.ts';
@@ -62,6 +63,25 @@ test('an undo whose copy would not fit is refused before it begins', (t) => {
     Object.defineProperty(space, 'roomBytes', { value: 100_000, writable: true });
     yield* cluster.call(client, APPLY);
     t.deepEqual(yield* stored(), values.sort());
+  }
+  cluster.runUntil(cluster.spawn(script()), 300_000, 'the script');
+});
+
+test('every node refuses a deletion that one full disk would give up at once', (t) => {
+  const cluster = new SimulatedCluster({ seed: 1 });
+  function* script() {
+    while (cluster.problems.length > 0) yield* cluster.sleep(200);
+    const broker = new Broker(new Run(cluster));
+    yield* broker.publish(yield* broker.createTopic('orders'), 10);
+    const disk = cluster.world.disk(cluster.nodes[2]?.name ?? '');
+    disk.resize(disk.usedBytes + 64 * MIB);
+    yield* cluster.sleep(15_000);
+    for (const node of cluster.nodes) {
+      const client = cluster.client(`operator-${node.id}`, node);
+      const request = { call: 'deleteTopic', name: 'orders', validateOnly: true } as const;
+      const replies = yield* cluster.pipeline(client, [request, { ...request, final: true }]);
+      t.deepEqual(replies.map(Boolean), [false, true], node.name);
+    }
   }
   cluster.runUntil(cluster.spawn(script()), 300_000, 'the script');
 });
