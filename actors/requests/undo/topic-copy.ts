@@ -16,7 +16,7 @@ import {
 } from '../../../src/model/operations/absorption.ts';
 import type { CopiedRange } from '../../../src/model/operations/undo.ts';
 import { isOrdered } from '../../../src/model/topics/ordered-topics.ts';
-import { isTiered, type Partitioner, type Topic } from '../../../src/model/topics/topic.ts';
+import type { Partitioner, Topic } from '../../../src/model/topics/topic.ts';
 import { BatchBuilder, recordBytesMax } from '../../../src/records/batch-builder.ts';
 import type { ProducerReport } from '../../../src/requests/calls/transactions.ts';
 import { sumOf } from '../../../src/requests/shapes/messages.ts';
@@ -35,6 +35,7 @@ const SOURCES_AT_ONCE = 8;
 /** What a record takes in a batch beside its contents. */
 const RECORD_BYTES = 8;
 const SAMPLE_BYTES = 16 * KIB;
+const SAMPLES = 16;
 const SAMPLED_PARTITIONS = 16;
 const ANSWER_MS_MAX = 10_000;
 /** How long a partition may take to commit its log, and a frozen one to end its transactions. */
@@ -86,8 +87,6 @@ interface Page {
   readonly start: number;
   readonly next: number;
   readonly stable: number;
-  /** The size in the log. */
-  readonly bytes: number;
 }
 
 /** Reads committed records from an offset, or from the beginning if retention has passed it. */
@@ -110,7 +109,7 @@ function* read(
   const { next, stable, aborted = [], arenaRef } = reply.value;
   const bytes = new Uint8Array(reply.value.bytes);
   arenaRef?.release();
-  if (bytes.length === 0) return ok({ messages: [], start: from, next, stable, bytes: 0 });
+  if (bytes.length === 0) return ok({ messages: [], start: from, next, stable });
   const bodies = !hasCompressedBatch(bytes)
     ? ok(undefined)
     : yield* wait<Result<BatchBodies>>((resume) =>
@@ -127,7 +126,7 @@ function* read(
   };
   const span = decodeSpan({ ...topicPartition, first: from, bytes, aborted }, bodies.value);
   if (span.lost) return failed('DATA_DAMAGED', `partition ${index} of ${topic.name} is unreadable at offset ${from}`);
-  return ok({ messages: span.messages, start: from, next: span.next, stable, bytes: bytes.length });
+  return ok({ messages: span.messages, start: from, next: span.next, stable });
 }
 
 const bytesOf = (messages: readonly StoredMessage[]): number =>
@@ -136,15 +135,27 @@ const bytesOf = (messages: readonly StoredMessage[]): number =>
     return RECORD_BYTES + (key?.length ?? 0) + (value?.length ?? 0) + ofHeaders;
   });
 
-/** Estimates the disk space of a copy from a sample, because it is neither compressed nor tiered. */
+/** Estimates the disk space of a copy from evenly spread samples, because it is neither compressed nor tiered. */
 export function* copyBytesOf(context: RequestContext, topic: Topic, spans: readonly Measured[]): Task<number> {
-  const stored = sumOf(spans, ({ sizeBytes }) => sizeBytes);
-  const sampled = spans.find(({ begin, end }) => end > begin);
-  const page = sampled && (yield* read(context, topic, sampled.partition, sampled.begin, SAMPLE_BYTES));
-  if (!page?.ok || page.value.messages.length === 0) return stored;
-  const { messages, bytes } = page.value;
-  const samples = isTiered(topic.settings) ? lengthOf(spans) / messages.length : stored / bytes;
-  return Math.max(stored, samples * bytesOf(messages));
+  const length = lengthOf(spans);
+  const samples: Task<number>[] = [];
+  const nextAt = (): number => Math.floor(((samples.length + 0.5) * length) / SAMPLES);
+  let passed = 0;
+  for (const { partition, begin, before } of spans) {
+    while (nextAt() < passed + before - begin)
+      samples.push(bytesPerOffset(context, topic, partition, begin + nextAt() - passed));
+    passed += before - begin;
+  }
+  const sampled = (sumOf(yield* together(samples), (bytes) => bytes) * length) / SAMPLES;
+  return Math.max(
+    sampled,
+    sumOf(spans, ({ sizeBytes }) => sizeBytes),
+  );
+}
+
+function* bytesPerOffset(context: RequestContext, topic: Topic, index: number, offset: number): Task<number> {
+  const page = yield* read(context, topic, index, offset, 1);
+  return page.ok ? bytesOf(page.value.messages) / Math.max(1, page.value.next - page.value.start) : 0;
 }
 
 /** The partitioner that explains most keys in a sample of the topic's records. */

@@ -298,6 +298,16 @@ test('clients that know a topic by its former id go on with the one that has its
   );
 });
 
+test('the dry run of an undo names the size of the copy, which is not compressed', async (t) => {
+  await send('pages', 'old');
+  await admin.deleteTopic('pages');
+  await send('pages', 'small');
+  const producer = client.producer({ compression: 'gzip' });
+  for (let sent = 0; sent < 63; sent++) await producer.send({ topic: 'pages', value: 'x'.repeat(160_000) });
+  const { text } = await run(`undo apply ${(await entryOf('pages'))?.id} --dry-run`);
+  t.regex(text, /Copying them takes about 10 MiB/);
+});
+
 test('an undo that is held up says why, and finishes without its client', async (t) => {
   await send('visits', 'old');
   await admin.deleteTopic('visits');
@@ -309,7 +319,6 @@ test('an undo that is held up says why, and finishes without its client', async 
     await release.promise;
   });
   await written.promise;
-  t.regex((await run(`undo apply ${id} --dry-run`)).text, /Copying them takes about \d+/);
   const timedOut = await until('the undo to begin', async () => {
     const { text } = await run(`undo apply ${id} --timeout 1s`);
     return /goes on in the broker/.test(text) && text;
