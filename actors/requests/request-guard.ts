@@ -1,6 +1,6 @@
 /** Enforces the rights of a call's record on one request, filters its reply and writes its audit entry. */
 import { type Action, CLUSTER, type Principal } from '../../src/model/access/access.ts';
-import { type Fault, fault } from '../../src/model/faults.ts';
+import { type Fault, fault, TOPIC_GONE } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { isOffsetsTopic, OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
 import type { Rules } from '../../src/requests/call.ts';
@@ -28,7 +28,7 @@ export function checkRight(
 ): Fault | null {
   const name =
     typeof given === 'string' ? given : (given === OFFSETS_TOPIC.id ? OFFSETS_TOPIC : security.topic(given))?.name;
-  if (name === undefined) return fault('UNKNOWN_TOPIC', `there is no topic with id ${given}`);
+  if (name === undefined) return TOPIC_GONE;
   const denied = security.authorize(principal, action, { type, name });
   if (denied === null) return null;
   // Ids are easy to guess, so the message must not reveal the name behind one.

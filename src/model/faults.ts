@@ -78,7 +78,7 @@ export const FAULT_KINDS = {
   UNKNOWN_UNDO: { retryable: false, hint: 'Run "callboard undo list" to see what can be undone.' },
   UNDO_UNAVAILABLE: {
     retryable: false,
-    hint: 'Free some room first, or go ahead without an undo: the client has the option "final", and the admin API the header "callboard-final: true".',
+    hint: 'To go ahead without an undo, repeat it with --final, the option "final" of the client, or the header "callboard-final: true".',
   },
   // producers
   UNKNOWN_PRODUCER: { retryable: false, hint: 'Request a new producer id.' },

@@ -8,6 +8,8 @@ import { RegistryError } from '../../schemas/registry.ts';
 import { ApiError } from '../errors.ts';
 import { ManagementError } from '../rabbitmq/errors.ts';
 
+export const FINAL_ELSEWHERE = ', so make this change with its own command and --final';
+
 export type Path = readonly (string | number)[];
 
 export class Problem extends Error {
@@ -48,7 +50,7 @@ export class Entry {
     try {
       return await work();
     } catch (error) {
-      if (isRefusal(error)) this.refuse(error.message);
+      if (isRefusal(error)) this.refuse(error.message + (error.code === 'UNDO_UNAVAILABLE' ? FINAL_ELSEWHERE : ''));
       throw error;
     }
   }

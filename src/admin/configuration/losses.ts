@@ -1,6 +1,5 @@
 /** Says which stored messages a change of settings destroys. */
 
-import { CallboardError } from '../../client/errors.ts';
 import type { Arguments } from '../../model/amqp/management.ts';
 import { impactUnknown } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
@@ -9,6 +8,8 @@ import { beyondBytes, type Limit, lowered, olderThan } from '../../model/topics/
 import { showTime } from '../../model/units.ts';
 import type { DestructiveCallName, RequestOf } from '../../requests/request.ts';
 import { nullIfRefused } from '../broker.ts';
+import { invalid } from '../errors.ts';
+import { FINAL_ELSEWHERE } from './entry.ts';
 import type { Cluster, Loss } from './plan.ts';
 
 const dropsHead = ({ overflow = 'drop-head' }: Arguments): boolean => overflow === 'drop-head';
@@ -46,9 +47,6 @@ export const impactOf = ({ session }: Cluster, request: RequestOf<DestructiveCal
     ({ impact = NO_IMPACT }) => impact,
     (error) => {
       if (error.code !== 'UNDO_UNAVAILABLE') return impactUnknown(error);
-      const message = `${request.call} ${'name' in request ? request.name : ''}: ${error.message.replace(/;.*/, '')}`;
-      throw new CallboardError(error.code, message, {
-        hint: 'Make that change with its own command and --final, and apply the file again.',
-      });
+      throw invalid('name' in request ? `topic ${request.name}:` : 'settings:', error.message + FINAL_ELSEWHERE);
     },
   );

@@ -56,6 +56,9 @@ test('an action that could not be kept is refused, like its dry run, until it is
       t.regex((await run(line)).text, /could not be undone, because node \d+ is short of disk space/, line);
     t.notRegex(await succeeds(t, `${command} --final`), /undo apply/, command);
   }
+  const document = { topics: [{ name: 'visits', settings: { retentionMs: 7 } }] };
+  const applied = await api.attempt('POST /configuration', { document });
+  t.regex(JSON.stringify(applied.body), /short of disk space.*with its own command and --final/);
   t.like((await api.attempt('DELETE /topics/visits')).body, { error: { code: 'UNDO_UNAVAILABLE' } });
   t.like(await admin.deleteTopic('visits', { final: true }), { deleted: 3, notes: ['This cannot be undone.'] });
   t.deepEqual(await admin.undo.list(), []);
