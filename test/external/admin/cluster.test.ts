@@ -121,6 +121,11 @@ needs('prometheus').serial(
     await api('POST /queues', { name: 'brief', topics: ['brief'], settings: { lengthMax: 1, deadLetterTopic: '' } });
     await api.send('brief', ['pushed out', 'expired']);
     await api('GET /topics/orders/messages');
+    // Erasure makes the broker give up the undo of a topic's dead letters.
+    await api('POST /topics', { name: 'erased.dlq', partitions: 1 });
+    await api.send('erased.dlq', ['secret']);
+    await api('DELETE /topics/erased.dlq');
+    await api('POST /topics', { name: 'erased', partitions: 1, settings: { eraseWithinMs: 3_600_000 } });
     const backups = await mkdtemp(join(tmpdir(), 'callboard-backups-'));
     t.teardown(() => rm(backups, { recursive: true }));
     t.like(await runCli(['backup', 'create', '--to', backups, '--server', cluster.servers.join()]), { code: 0 });
@@ -137,6 +142,8 @@ needs('prometheus').serial(
     const { panels } = JSON.parse(await readFile(shipped('grafana-dashboard.json'), 'utf8'));
     // This cluster has no logins, and so no apps. test/slow/cluster/apps/on-call.test.ts checks that their metrics exist.
     const needsApps = (query: string): boolean => query.includes('callboard_app_');
+    // Nor has it a store. test/node/remote/store-faults.test.ts checks this metric.
+    const needsStore = (metric: string): boolean => metric === 'callboard_remote_store_failing_seconds';
     for (const { title, targets = [] } of panels)
       for (const { expr } of targets) {
         const query = expr.replaceAll('$job', 'callboard').replaceAll('$__rate_interval', '5m');
@@ -150,7 +157,8 @@ needs('prometheus').serial(
     for (const { name, health, query } of rules) {
       t.is(health, 'ok', name);
       for (const metric of query.match(/callboard_\w+/g) ?? [])
-        if (!needsApps(metric)) await until(metric, () => hasData(`last_over_time(${metric}[5m])`));
+        if (!needsApps(metric) && !needsStore(metric))
+          await until(metric, () => hasData(`last_over_time(${metric}[5m])`));
     }
   },
 );
