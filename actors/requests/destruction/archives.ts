@@ -1,5 +1,6 @@
 /** Deletes an archive. The deletion is an edit of its logs, which becomes final once its undo entry is gone. */
 
+import { AUTH_NAMESPACE } from '../../../src/core/access/policy.ts';
 import { CLUSTER } from '../../../src/model/access/access.ts';
 import { findApp } from '../../../src/model/budgets/app.ts';
 import { type Fault, failed, fault, ok, type Result } from '../../../src/model/faults.ts';
@@ -94,6 +95,7 @@ function* deleteArchive(
     const entry: ArchiveUndo = {
       ...{ kind: 'archive', id: undo, action: 'archive delete', subject: name, at: context.now() },
       ...{ ...(user && { user }), messages: deleted, bytes: 0 },
+      rightsVersion: context.metadata.documents.version(AUTH_NAMESPACE),
     };
     const kept = yield* changeEntries(context, { action: 'keep', entry });
     if (!kept.ok) return kept;

@@ -1,5 +1,6 @@
 /** Takes the deletion of an archive back, by removing the edit that hides its records. */
 
+import { AUTH_NAMESPACE, documentKeys } from '../../../src/core/access/policy.ts';
 import { CLUSTER } from '../../../src/model/access/access.ts';
 import { fault, ok } from '../../../src/model/faults.ts';
 import { NO_IMPACT } from '../../../src/model/operations/impact.ts';
@@ -9,10 +10,11 @@ import { catalogStep } from '../request-context.ts';
 import { changeEntries, type UndoKind } from './kind.ts';
 
 export const ARCHIVE_KIND: UndoKind<ArchiveUndo> = {
-  refusal({ principal, security }, { subject: name, user }) {
+  refusal({ principal, security, metadata }, { subject: name, user, rightsVersion }) {
     const caller = principal?.();
     if (caller === undefined || security.authorize(caller, 'alter', CLUSTER) === null) return null;
-    return caller.user === user
+    const account = metadata.documents.get(AUTH_NAMESPACE, documentKeys.user(caller.user));
+    return caller.user === user && (account?.version ?? 0) <= rightsVersion
       ? security.authorize(caller, 'delete', { type: 'topic', name })
       : fault('TOPIC_DENIED', 'only an administrator or the user who has deleted the archive can take that back');
   },

@@ -123,6 +123,8 @@ export interface OffsetsUndo extends UndoBase {
 /** The deletion is the archive edit whose key is the entry's id. */
 export interface ArchiveUndo extends UndoBase {
   readonly kind: 'archive';
+  /** The version of the accounts at the deletion. A later account of the same name is another user. */
+  readonly rightsVersion: number;
 }
 
 export type UndoEntry = TopicUndo | RetentionUndo | QueueUndo | OffsetsUndo | ArchiveUndo;

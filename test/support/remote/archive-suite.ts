@@ -154,6 +154,10 @@ export function testArchives(name: string, server: () => Promise<StoreServer>, .
     }
     t.is((await run('archive delete passed', 'bob')).code, 0);
     t.is(await archived(as('ann'), 'passed'), 'ann');
+    t.regex((await run('undo list', 'bob')).text, /archive delete/);
+    await succeeds(t, 'user delete bob');
+    await addUser('bob', 'all topic passed');
+    t.notRegex((await run('undo list', 'bob')).text, /archive delete/);
   });
 
   check('a restored topic continues its archive', async (t) => {
