@@ -8,6 +8,7 @@ import { componentsOf } from '../../src/model/components/components.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
 import { isReadOnly } from '../../src/model/mirror/link.ts';
 import { undoEntries } from '../../src/model/operations/undo.ts';
+import { eraseWithinMsOf } from '../../src/model/topics/erasure.ts';
 import { HOLDERS_MAX, type Holder } from '../../src/model/topics/holders.ts';
 import type { PartitionIdentity } from '../partition/contract.ts';
 import type { RetentionAnswer, RetentionQuery } from '../queue-coordinator/contract.ts';
@@ -58,8 +59,9 @@ export function retentionNeeds(
       if (coordinatorOf(group) === coordinator && !groups.get(group)?.offsets.has(key)) hold(group, query.begin);
   if (query.countsLosses) return { lowest, lost };
   const present = { counted: lowest, holders: [...holders] };
-  // An undo returns a group to its former offsets. They hold records too, but count against no limit.
-  for (const entry of query.ignoresKept ? [] : undoEntries(metadata.documents).values()) {
+  // An undo returns a group to its former offsets. They hold records too, but count against no limit and delay no erasure.
+  const ignoresKept = query.ignoresKept || eraseWithinMsOf(metadata, topic) !== undefined;
+  for (const entry of ignoresKept ? [] : undoEntries(metadata.documents).values()) {
     if (entry.kind !== 'offsets' || coordinatorOf(entry.subject) !== coordinator) continue;
     const kept = entry.offsets.find(([id]) => id === identity.topic)?.[1].find(([index]) => index === identity.index);
     if (kept && (kept[1] >= 0 || components.declaredFor(entry.subject))) hold(entry.subject, Math.max(0, kept[1]));
