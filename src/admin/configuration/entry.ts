@@ -50,7 +50,8 @@ export class Entry {
     try {
       return await work();
     } catch (error) {
-      if (isRefusal(error)) this.refuse(error.message + (error.code === 'UNDO_UNAVAILABLE' ? FINAL_ELSEWHERE : ''));
+      if (isRefusal(error))
+        this.refuse(error.message + (Object(error).code === 'UNDO_UNAVAILABLE' ? FINAL_ELSEWHERE : ''));
       throw error;
     }
   }
