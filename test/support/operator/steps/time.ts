@@ -93,12 +93,15 @@ async function passWeek(operator: Operator): Promise<void> {
   for (const topic of topics) retentionApplied(operator, topic);
 }
 
-/** A partition checks its retention only every five minutes, but also when one of its settings changes. */
+/**
+ * A partition checks its retention only every five minutes, but also when one of its settings changes. No topic of the
+ * application overrides this setting, and it has no effect without compaction.
+ */
 async function hurryRetention({ site, client, topics }: Application): Promise<void> {
   // A partition that nothing has used since the start may not be running.
   await Promise.allSettled([...topics.keys()].map((topic) => client.admin().offsets(topic, 'begin')));
-  await site.cli(['config', 'set', 'topics.segmentMs', String(7 * DAY_MS + 1)]);
-  await site.cli(['config', 'unset', 'topics.segmentMs']);
+  await site.cli(['config', 'set', 'topics.compactionLagMsMax', String(365 * DAY_MS)]);
+  await site.cli(['config', 'unset', 'topics.compactionLagMsMax']);
   await sleep(RETENTION_ROUND_MS);
 }
 
