@@ -89,9 +89,9 @@ export class BrokerClient {
     this.ask(this.leaderOf(log), message, then);
   }
 
-  /** Reads the batch that contains the offset. The caller releases the arena reference. */
+  /** Reads the batch that contains the offset, unless it is only in the remote store. The caller releases the arena reference. */
   readBatch(log: PartitionId, offset: number, then: (response: PartitionReply<'records'>) => void): void {
-    this.partition<'records'>(log, { type: 'read', offset: id(offset), bytesMax: 1 }, then);
+    this.partition<'records'>(log, { type: 'read', offset: id(offset), bytesMax: 1, localOnly: true }, then);
   }
 
   /** Looks up a read_committed offset, and keeps trying during a failover. */

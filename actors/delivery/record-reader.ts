@@ -11,6 +11,8 @@
  *
  * The result of a read that decodes only some records is an excerpt. It has no stored batches, so a share group, which
  * passes those on, reads its records again.
+ *
+ * A read first asks for local records only. Reads of the remote store have a limit of their own, because they may hang.
  */
 import type { Message } from '../../runtime/actor.ts';
 import { needsSequencer } from '../../src/core/delivery/order.ts';
@@ -29,6 +31,7 @@ import { KIB } from '../../src/model/limits.ts';
 import { hasBatch, type RecordLocation, type StoredMessage, type TopicSequence } from '../../src/model/message.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import { isOrdered } from '../../src/model/topics/ordered-topics.ts';
+import { REMOTE_WAIT_MS } from '../../src/model/topics/remote.ts';
 import { copyOf } from '../../src/records/payload.ts';
 import { resume } from '../messaging/continuation.ts';
 import { CREDIT_BYTES } from '../messaging/credit.ts';
@@ -57,8 +60,13 @@ const CROWD_OFFSETS = 2_048;
 /** Bounds the search for such a crowd. */
 const CROWD_SAMPLE = 256;
 const WATCH_MS = 30_000;
+/** Bridges the pause before a failed remote read is repeated. */
+const STORE_FAILURE_MS = 10 * RETRY_MS;
 const GAP_BYTES = 2 * KIB;
 const NONE_ABORTED: LogRead['aborted'] = [];
+
+/** The reads of one log. */
+type Reads = { active: number; readonly queued: Load[] };
 
 /** What is needed of a `records` reply after its arena reference is released. */
 type Reply = { readonly stable: number; readonly topicSequence?: TopicSequence | undefined };
@@ -79,7 +87,8 @@ export class RecordReader implements Participant {
   readonly #isolation: { readonly uncommitted: true } | undefined;
   #uncommitted: RecordReader | undefined;
   readonly #shared: SharedReads;
-  readonly #reads = new Map<PartitionId, { active: number; readonly queued: Load[] }>();
+  readonly #localReads = new Map<PartitionId, Reads>();
+  readonly #remoteReads = new Map<PartitionId, Reads>();
   /** Waiters whose requests another reader has completed. */
   #joined: Waiter[] = [];
   /** The end of a log, as it was after the waiter first found a record missing. It is infinite until the response. */
@@ -126,6 +135,11 @@ export class RecordReader implements Participant {
     if (pending === undefined) this.#read(load);
     load.join(waiter, this);
     return load.state;
+  }
+
+  /** Whether a record that is being loaded waits for a remote store that fails. Its waiters are woken when that begins. */
+  isStalled(log: PartitionId, offset: number): boolean {
+    return this.#shared.loadAt(log, offset)?.isStalled === true;
   }
 
   /**
@@ -304,8 +318,9 @@ export class RecordReader implements Participant {
 
   #read(load: Load): void {
     const { log, offset } = load;
-    const reads = this.#reads.get(log) ?? { active: 0, queued: [] };
-    this.#reads.set(log, reads);
+    const readsByLog = load.isRemote ? this.#remoteReads : this.#localReads;
+    const reads = readsByLog.get(log) ?? { active: 0, queued: [] };
+    readsByLog.set(log, reads);
     if (reads.active >= READS_MAX) {
       reads.queued.push(load);
       return;
@@ -316,7 +331,7 @@ export class RecordReader implements Participant {
     const bytesMax = load.recordsWanted === 1 ? 1 : this.#readBytes(log);
     this.#client.partition<'records'>(
       log,
-      { type: 'read', offset: id(offset), bytesMax, ...this.#isolation },
+      { type: 'read', offset: id(offset), bytesMax, localOnly: !load.isRemote, ...this.#isolation },
       (response) => {
         this.#received(load, response);
         reads.active--;
@@ -325,15 +340,32 @@ export class RecordReader implements Participant {
           if (this.#cache.get(log, next.offset) === undefined) this.#read(next);
           else this.#finish(next);
         }
-        if (reads.active === 0) this.#reads.delete(log);
+        if (reads.active === 0) readsByLog.delete(log);
       },
     );
+  }
+
+  #readRemote(load: Load): void {
+    load.isRemote = true;
+    const isFailing = this.#client.context.monotonic() < this.#shared.storeFailsUntil;
+    this.#client.after(isFailing ? 0 : REMOTE_WAIT_MS, () => {
+      if (this.#shared.loadAt(load.log, load.offset) === load) this.#stall(load, isFailing ? 0 : STORE_FAILURE_MS);
+    });
+    this.#read(load);
+  }
+
+  /** @param failureMs for how long further remote reads need not wait to count as stalled. */
+  #stall(load: Load, failureMs: number): void {
+    if (failureMs > 0) this.#shared.storeFailsUntil = this.#client.context.monotonic() + failureMs;
+    load.isStalled = true;
+    load.wakeAll();
   }
 
   #received(load: Load, response: PartitionReply<'records'>): void {
     if (response.type === 'refused') {
       const { code } = response.fault;
-      if (code === 'OFFSET_OUT_OF_RANGE' || code === 'DATA_DAMAGED') this.#skipLost(load);
+      if ('isInTier' in response) this.#readRemote(load);
+      else if (code === 'OFFSET_OUT_OF_RANGE' || code === 'DATA_DAMAGED') this.#skipLost(load);
       else this.#retry(load);
       return;
     }
@@ -465,6 +497,7 @@ export class RecordReader implements Participant {
 
   #retry(load: Load): void {
     load.state = 'loading';
+    if (load.isRemote) this.#stall(load, STORE_FAILURE_MS);
     // Starts the time after which the other partitions stop waiting for this one.
     if (this.#mergedWith(load.log) > 1) this.#queryEnd(load.log);
     this.#client.after(RETRY_MS, () => this.#finish(load));

@@ -60,6 +60,10 @@ export class Load extends SharedRequest {
   recordsWanted = 1;
   /** A waiter passes on the stored batches. */
   needsBatches = false;
+  /** The records are only in the remote store. */
+  isRemote = false;
+  /** The store has failed, or takes too long. Waiters that have other records to read should go on with those. */
+  isStalled = false;
 
   constructor(owner: Participant, log: PartitionId, offset: number) {
     super(owner);
@@ -82,6 +86,8 @@ export class SharedReads {
   readonly ends = new Map<PartitionId, { readonly offset: number; readonly askedAt: number }>();
   /** The number of partitions of each ordered topic, as its partition 0 reported it. */
   readonly widths = new Map<PartitionId, number>();
+  /** Until this time of the monotonic clock, the store counts as failing, so a remote read is stalled from its start. */
+  storeFailsUntil = 0;
   readonly #loads = new Map<PartitionId, Map<number, Load>>();
   readonly #encoded = new Map<PartitionId, Encoded>();
 

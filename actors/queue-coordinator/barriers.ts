@@ -2,7 +2,8 @@
  * Routing lags the log. A barrier hides the lag: it fetches the end offsets from the partition leaders, and passes once
  * routing has reached them. Each extension has a lane of barriers, which wait only for the topics that it follows, and
  * the native queues share one. So an MQTT broadcast does not hold up an AMQP declaration or a job's lookup. A question about
- * one native queue asks only for the ends of that queue's topics.
+ * one native queue asks only for the ends of that queue's topics. A topic whose routing waits for a failing remote store is
+ * left out, because it would hold up the requests for all other topics of the lane.
  */
 
 import { assert } from '../../src/base/assert.ts';
@@ -90,6 +91,17 @@ export class Barriers {
     }
   }
 
+  /** The topics of those of these logs whose next record to route waits for the store. */
+  stalledTopics(logs: Iterable<readonly [PartitionId, unknown]>): Set<TopicId | undefined> {
+    const { state, reader } = this.#engine;
+    const stalled = [...logs].filter(([log]) => reader.isStalled(log, state.routed.get(log) as number));
+    return new Set(stalled.map(([log]) => this.#topicOf(log)));
+  }
+
+  #topicOf(log: PartitionId): TopicId | undefined {
+    return this.#engine.client.topics.ownerOf(log)?.topic.id;
+  }
+
   #pass(lane: Lane, round: Round, isPaused: boolean): void {
     const { routed } = this.#engine.state;
     if (round.failure === null && !isPaused) {
@@ -97,7 +109,8 @@ export class Barriers {
         ([log, end]) => (routed.get(log) ?? end) < end && !this.#engine.kept.hasLog(log),
       );
       for (const [log, end] of lagging) this.#engine.selections.demand(log, end);
-      if (lagging.length > 0) return;
+      const stalled = this.stalledTopics(lagging);
+      if (lagging.some(([log]) => !stalled.has(this.#topicOf(log)))) return;
     }
     // A partition that is unfollowed and followed again in this round must not be read twice.
     for (const [log, offset] of routed) round.ends.set(log, offset);

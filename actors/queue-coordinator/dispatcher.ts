@@ -4,7 +4,7 @@ import { declarersOf } from '../../src/core/access/indirect.ts';
 import { deferWaiting, releaseDue, unshelve } from '../../src/core/delivery/deferring.ts';
 import { Dispatch } from '../../src/core/delivery/dispatch.ts';
 import type { Queue } from '../../src/core/delivery/queue.ts';
-import { tendShelves } from '../../src/core/delivery/shelving.ts';
+import { shelveStalled, tendShelves } from '../../src/core/delivery/shelving.ts';
 import { PAUSE_MS } from '../../src/core/delivery/suspects.ts';
 import type { Slot } from '../../src/core/delivery/window.ts';
 import { APP_DOCUMENTS } from '../../src/model/budgets/app.ts';
@@ -114,6 +114,7 @@ export class Dispatcher {
       if (dispatch.busy !== null) wakeAt = Math.min(wakeAt, this.#engine.now + PAUSE_MS);
       if (dispatch.wanted !== null) unshelve(queue, dispatch.wanted.shelf, dispatch.wanted.count, this.#engine);
       if (dispatch.hidden !== null) this.#engine.hidden.hide(queue, dispatch.hidden.log, dispatch.hidden.before);
+      if (dispatch.stalled !== null) shelveStalled(queue, dispatch.stalled, this.#engine);
       passed = dispatch.passed;
     }
     const size = window.size;

@@ -17,7 +17,7 @@ import type { Principal } from '../../src/model/access/access.ts';
 import type { SharedBudgetName } from '../../src/model/budgets/budgets.ts';
 import type { HeapBudget } from '../../src/model/budgets/heap-account.ts';
 import { type Fault, failed, fault, ok, type Result, TOPIC_GONE } from '../../src/model/faults.ts';
-import type { PartitionId } from '../../src/model/ids.ts';
+import type { PartitionId, TopicId } from '../../src/model/ids.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { StoredMessage } from '../../src/model/message.ts';
 import { isPopQueue } from '../../src/model/queues/named-queue.ts';
@@ -409,6 +409,14 @@ export class Engine implements QueueEnvironment, DispatchSource {
     if (selected !== undefined) return selected;
     const sparse = queue.window.backlog.indexed ? this.#sparse.lookup(log, offset, queue) : undefined;
     return sparse ?? reader.lookup(log, offset, queue);
+  }
+
+  isStalled(log: PartitionId, offset: number): boolean {
+    return this.reader.isStalled(log, offset);
+  }
+
+  topicOf(log: PartitionId): TopicId | undefined {
+    return this.client.topics.ownerOf(log)?.topic.id;
   }
 
   // ---- definitions

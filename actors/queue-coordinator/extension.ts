@@ -53,6 +53,8 @@ export interface QueueHandle {
   readonly runAs: Principal | undefined;
   /** Messages that wait for delivery. */
   readonly ready: number;
+  /** Those of them that later messages pass, because they wait for a failing remote store. */
+  readonly stalled: number;
   /** No message waits, and none is leased. */
   readonly isEmpty: boolean;
   /** An undo could return messages to it, so it is not unused although it is empty. */

@@ -183,8 +183,9 @@ export class Router {
 
   #whenCaughtUp(then: () => void): void {
     this.barrier(EVERYONE, (failure) => {
-      if (failure !== null || this.paused) this.#engine.client.after(RETRY_MS, () => this.#whenCaughtUp(then));
-      else then();
+      if (failure === null && !this.paused && this.#barriers.stalledTopics(this.#engine.state.routed).size === 0)
+        then();
+      else this.#engine.client.after(RETRY_MS, () => this.#whenCaughtUp(then));
     });
   }
 

@@ -11,6 +11,7 @@ import { type Fault, type FaultCode, fault } from '../../src/model/faults.ts';
 import { FETCH_SESSIONS_MAX, PARTITIONS_PER_REQUEST_MAX, UNSENT_BYTES_MAX } from '../../src/model/limits.ts';
 import { epochRefusal } from '../../src/model/topics/epoch-history.ts';
 import { OFFSETS_TOPIC } from '../../src/model/topics/offsets-topic.ts';
+import { REMOTE_WAIT_MS } from '../../src/model/topics/remote.ts';
 import { type FetchEffect, type FetchPartition, FetchSession } from '../../src/requests/fetching.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { FETCH_PARTITION_BYTES } from '../connection-costs.ts';
@@ -30,8 +31,6 @@ const HINTS_MAX = 1_024;
 const TAKEN: PartitionRequest = { type: 'taken', request: 0 };
 
 const POLL_REPORT_MS = 5_000;
-/** How long a fetch waits for the remote store. This is the default of Kafka's `remote.fetch.max.wait.ms`. */
-const REMOTE_WAIT_MS = 500;
 const REMOTE_RETRY_MS = 1_000;
 const STORE_FAULTS: readonly FaultCode[] = ['STORAGE_FAILED', 'TIMED_OUT', 'OVERLOADED'];
 

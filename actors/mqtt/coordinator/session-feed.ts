@@ -137,7 +137,7 @@ export class SessionFeed implements Feed, Consumer {
     else if (this.#isClear) this.#packetSender.offer(this, message, now);
     else {
       this.#volatile ??= new VolatileQueue(this.#environment, this.#packetSender.principal);
-      if (!this.#volatile.push(message, this.#taken + (this.#queue?.ready ?? 0), isPromised))
+      if (!this.#volatile.push(message, this.#taken + this.#deliverable, isPromised))
         this.#packetSender.dropped('queue_full', message.topic);
     }
   }
@@ -156,10 +156,11 @@ export class SessionFeed implements Feed, Consumer {
   }
 
   drained(): void {
-    if (this.#queue?.ready !== 0) return;
-    this.#session.delivered(0);
-    this.#packetSender.resendingEnded();
-    if (this.#volatile?.length) this.#packetSender.flush();
+    if (this.#queue?.ready === 0) {
+      this.#session.delivered(0);
+      this.#packetSender.resendingEnded();
+    }
+    if (this.#volatile?.length && this.#deliverable === 0) this.#packetSender.flush();
   }
 
   cancelled({ message }: { readonly message: string }): void {
@@ -214,6 +215,10 @@ export class SessionFeed implements Feed, Consumer {
     this.#withheldTimer?.cancel();
   }
 
+  get #deliverable(): number {
+    return this.#queue === null ? 0 : Math.max(0, this.#queue.ready - this.#queue.stalled);
+  }
+
   /** A new message need not wait. */
   get #isClear(): boolean {
     return this.#packetSender.room > 0 && !this.#queue?.ready && !this.#volatile?.length;
@@ -223,7 +228,7 @@ export class SessionFeed implements Feed, Consumer {
   #sendWaiting(volatile: VolatileQueue): number {
     const { now } = this.#environment;
     for (let next = volatile.first; next !== undefined; next = volatile.first) {
-      const ahead = this.#queue?.ready ? Math.max(0, next.after - this.#taken) : 0;
+      const ahead = this.#deliverable > 0 ? Math.max(0, next.after - this.#taken) : 0;
       if (ahead > 0 || this.#packetSender.room === 0) return ahead;
       const message = volatile.shift();
       if (!this.isDenied(message)) this.#packetSender.offer(this, message, now);

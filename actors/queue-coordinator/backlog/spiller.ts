@@ -26,7 +26,7 @@ import { type LogRange, overlapOf } from '../../../src/core/delivery/index/entry
 import { Page, type PageRecord, type Piece, spillableRuns } from '../../../src/core/delivery/index/page.ts';
 import type { QueueIndex } from '../../../src/core/delivery/index/queue-index.ts';
 import type { Queue } from '../../../src/core/delivery/queue.ts';
-import { subjectOf } from '../../../src/core/delivery/shelves.ts';
+import { isStalledShelf, subjectOf } from '../../../src/core/delivery/shelves.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import { QUEUE_PARTITIONS, RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
 import { BatchBuilder } from '../../../src/records/batch-builder.ts';
@@ -138,7 +138,7 @@ export class Spiller {
     const { shelf } = index;
     // A consumer compares the heads of the returning shelves that it takes from.
     const isServed =
-      shelf === undefined
+      shelf === undefined || isStalledShelf(shelf)
         ? queue.consumers.length > 0 || queue.isTrimming
         : deferredKindOf(shelf) === 'returning' &&
           queue.consumers.some(({ names }) => names?.has(subjectOf(shelf)) !== false);

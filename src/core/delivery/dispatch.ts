@@ -1,7 +1,7 @@
 /** One round of handing a queue's messages to its consumers, within their credit and the queue's limits. */
 
 import { assert } from '../../base/assert.ts';
-import type { PartitionId } from '../../model/ids.ts';
+import type { PartitionId, TopicId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
 import { contentBytes, type StoredMessage } from '../../model/message.ts';
 import { DEFAULT_JOB_NAME, JOB } from '../../model/queues/job.ts';
@@ -10,14 +10,14 @@ import { headerBytes } from '../../records/properties.ts';
 import type { Unreadable } from '../../records/values/cursor.ts';
 import { LANE_POSITIONS } from './backlog.ts';
 import type { Consumer } from './consumer.ts';
-import { laneOfShelf } from './deferred.ts';
+import { deferredKindOf, laneOfShelf } from './deferred.ts';
 import type { IndexEntry } from './index/entry.ts';
-import { Page } from './index/page.ts';
+import { Page, sumOf } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import { creditOf, type Queue } from './queue.ts';
 import { withDelivery } from './rate-window.ts';
 import type { Gap, Lookup } from './record-cache.ts';
-import { subjectOf } from './shelves.ts';
+import { firstOf, stalledShelf, subjectOf } from './shelves.ts';
 import { holdsSince, isSuspect, quietMsOf, suspectsOf } from './suspects.ts';
 import { NOT_BEGUN, type Slot } from './window.ts';
 
@@ -37,8 +37,14 @@ export interface DispatchSource {
   filterOf(queue: Queue): QueueFilter | undefined;
   /** After `loading` or `end`, it wakes the queue. */
   lookup(log: PartitionId, offset: number, queue: Queue, consumer?: Consumer): Lookup;
+  /** Whether a record that is `loading` waits for a remote store that fails. */
+  isStalled(log: PartitionId, offset: number): boolean;
+  topicOf(log: PartitionId): TopicId | undefined;
   loadHead(queue: Queue, page: Page): void;
 }
+
+/** For each topic and priority whose next record waits for the store: the messages passed, by the name of their shelf. */
+export type Stalled = Map<string, Set<Slot>>;
 
 /** Why a round ended. `yield`: it used its share of the turn and should be repeated. */
 export type DispatchEnd = 'no credit' | 'drained' | 'loading' | 'throttled' | 'yield';
@@ -118,8 +124,9 @@ export function digestOf(key: Uint8Array): string {
 const hasSameNames = ({ names }: Consumer, { names: others }: Consumer): boolean =>
   names !== undefined && names.size === others?.size && [...names].every((name) => others.has(name));
 
-/** The position to which the first message of a returning shelf goes. For a page, it is just before its lane. */
+/** The position to which the first message of a shelf goes. For a page of a returning shelf, it is just before its lane. */
 function rankOf(shelf: QueueIndex): number {
+  if (deferredKindOf(shelf.shelf) === undefined) return firstOf(shelf);
   const head = shelf.peek() as IndexEntry | Page;
   return head instanceof Page ? laneOfShelf(shelf.shelf as string) * LANE_POSITIONS - 0.5 : (head.past?.home ?? 0);
 }
@@ -141,7 +148,8 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
  *
  * A round never waits. If a record, a page or a schema is not in memory, it ends with `loading`, and the source wakes
  * the queue later. After `STEPS_MAX` steps or `BYTES_MAX` bytes it ends with `yield`, so that other queues get their
- * turn.
+ * turn. If a record waits for a failing remote store, an indexed queue without keys passes that message and the later
+ * ones of its topic and priority, so that its other topics go on.
  *
  * Invariants:
  * - Only a ready message is leased, or a blocked one that continues the run of its key for the same consumer. In an
@@ -157,6 +165,7 @@ function nameOf(slot: Slot, { headers }: StoredMessage): string {
 export class Dispatch {
   /** The jobs that a consumer has left, because it does not know their names. */
   passed: Set<Slot> | null = null;
+  stalled: Stalled | null = null;
   /** The last consumer that has had to leave messages to the others because of a suspect. No event ends a quiet time. */
   busy: Consumer | null = null;
   /** Set if the round has ended because the next messages must first return from this shelf. */
@@ -197,6 +206,7 @@ export class Dispatch {
     const queue = this.#queue;
     const end = queue.stopped ? 'drained' : this.#leaseAll();
     queue.window.endPassing();
+    queue.stalled = this.#countStalled();
     if (this.#last !== null && queue.consumers.length > 1 && !queue.settings.singleActiveConsumer) {
       const next = queue.consumers.indexOf(this.#last.consumer) + 1;
       queue.consumers = [...queue.consumers.slice(next), ...queue.consumers.slice(0, next)];
@@ -253,19 +263,62 @@ export class Dispatch {
   }
 
   #turnTo(consumer: Consumer): void {
-    const { window } = this.#queue;
     this.#served = consumer;
+    this.#queue.window.endPassing();
+    this.#chooseShelf(consumer);
+  }
+
+  #chooseShelf({ names }: Consumer): void {
+    const { shelves } = this.#queue.window;
     this.#shelf = undefined;
-    window.endPassing();
-    if (!window.shelves?.returning.length) return;
-    for (const [name, shelf] of window.shelves.returning.byName)
-      if (consumer.names?.has(subjectOf(name)) !== false && (!this.#shelf || rankOf(shelf) < rankOf(this.#shelf)))
-        this.#shelf = shelf;
+    if (!shelves?.returning.length && !shelves?.stalled.length) return;
+    const offered = [
+      ...[...shelves.returning.byName].filter(([name]) => names?.has(subjectOf(name)) !== false),
+      ...[...shelves.stalled.byName].filter(([name]) => !this.stalled?.has(name)),
+    ];
+    for (const [, shelf] of offered) if (!this.#shelf || rankOf(shelf) < rankOf(this.#shelf)) this.#shelf = shelf;
+  }
+
+  /** A transient message keeps no order with the others, and could not leave the window. */
+  #isBehindStalled({ position, log, transient }: IndexEntry): boolean {
+    const [first] = this.stalled?.get(stalledShelf(position, this.#source.topicOf(log))) ?? [];
+    return first !== undefined && first.entry.position <= position && !transient;
+  }
+
+  /** In a keyed queue, the record may have the key of any later message. */
+  #mayPass({ log, logOffset }: IndexEntry): boolean {
+    const { window } = this.#queue;
+    return window.backlog.indexed && !window.isKeyed && this.#source.isStalled(log, logOffset);
+  }
+
+  #passStalled({ position, log }: IndexEntry, consumer: Consumer): void {
+    const { window } = this.#queue;
+    this.#steps += window.get(position) === undefined ? BLOCKING_STEPS : -1;
+    const slot = window.reach(position) as Slot;
+    const name = stalledShelf(position, this.#source.topicOf(log));
+    window.pass(slot);
+    this.stalled ??= new Map();
+    if (this.stalled.get(name)?.add(slot) !== undefined) return;
+    this.stalled.set(name, new Set([slot]));
+    this.#chooseShelf(consumer);
+  }
+
+  #countStalled(): number {
+    let count = 0;
+    for (const [name, { size }] of this.stalled ?? [])
+      count += size + sumOf(this.#queue.window.shelves?.get(name)?.pieces ?? [], 'length');
+    return count;
   }
 
   #precedes(shelf: QueueIndex, entry: IndexEntry | Page | undefined): boolean {
+    return this.#roomFor(shelf) > 0 && rankOf(shelf) < (entry?.position ?? Infinity);
+  }
+
+  /** Ready messages take no room from a stalled shelf, or they would overtake the earlier messages of their topic. */
+  #roomFor({ shelf }: QueueIndex): number {
     const { window, windowMax } = this.#queue;
-    return window.size < Math.min(windowMax, this.#affordable) && rankOf(shelf) < (entry?.position ?? Infinity);
+    const used = deferredKindOf(shelf) === undefined ? window.size - window.counts.ready : window.size;
+    return Math.min(windowMax, this.#affordable) - used;
   }
 
   #pass(slot: Slot): void {
@@ -292,7 +345,7 @@ export class Dispatch {
       if (ordered && !this.#assignKeys()) return 'loading';
       const entry = this.#nextInRun()?.entry ?? this.#candidate(consumer);
       if (this.#shelf !== undefined && this.#precedes(this.#shelf, entry)) {
-        const room = Math.min(queue.windowMax, this.#affordable) - window.size;
+        const room = this.#roomFor(this.#shelf);
         this.wanted = { shelf: this.#shelf, count: Math.min(RETURNED_MAX, room, creditOf(consumer)) };
         return 'loading';
       }
@@ -316,7 +369,12 @@ export class Dispatch {
         this.#source.loadHead(queue, entry);
         return 'loading';
       }
-      const message = this.#source.lookup(entry.log, entry.logOffset, queue, consumer);
+      const isBehind = this.stalled !== null && this.#isBehindStalled(entry);
+      const message = isBehind ? 'loading' : this.#source.lookup(entry.log, entry.logOffset, queue, consumer);
+      if (message === 'loading' && (isBehind || this.#mayPass(entry))) {
+        this.#passStalled(entry, consumer);
+        continue;
+      }
       if (typeof message === 'string') return message === 'end' ? 'drained' : 'loading';
       if ('next' in message) {
         if (message.isKept) return this.#endAtHidden(entry, message);

@@ -134,6 +134,9 @@ const emptyTotals = (): QueueTotals => ({
 /** Parked poison messages have no reason yet. */
 const isRefused = ({ state, reason }: Slot): boolean => state === 'parked' && reason !== '';
 
+const isDroppedBefore = (position: number, other: number): boolean =>
+  laneOf(position) === laneOf(other) ? position < other : position > other;
+
 /** How many messages a consumer can take now. */
 export function creditOf({ credit, sharedCredit = credit }: Consumer): number {
   return credit.bytes > 0 && sharedCredit.bytes > 0 ? Math.max(0, Math.min(credit.messages, sharedCredit.messages)) : 0;
@@ -224,6 +227,8 @@ export class Queue {
   routingStamp = 0;
   /** Messages beyond a length limit are still being removed. They are neither delivered nor counted as ready. */
   isTrimming = false;
+  /** How many of the ready messages the last dispatch has passed, because they wait for the remote store. */
+  stalled = 0;
   /** Set if the queue is deleted. No client sees it, and it ends once its dead letters are moved. */
   remains: Remains | undefined;
   /** Set if it only holds what an operator has removed from another queue. It then has `remains` too. */
@@ -644,10 +649,12 @@ export class Queue {
 
   /** The message that a length limit drops next: the oldest of the lowest priority. */
   get #oldest(): IndexEntry | Page | undefined {
-    const { backlog } = this.window;
-    const unsent = backlog.lanes.findLast(({ isEmpty }) => !isEmpty)?.peek();
+    const { backlog, shelves } = this.window;
+    let unsent = backlog.lanes.findLast(({ isEmpty }) => !isEmpty)?.peek();
+    for (const shelf of shelves?.stalled.byName.values() ?? [])
+      if (unsent === undefined || isDroppedBefore(firstOf(shelf), unsent.position)) unsent = shelf.peek();
     const returned = this.settings.overflow === 'drop-unsent' ? undefined : this.window.firstReady()?.entry;
-    const lowest = returned && (!unsent || laneOf(returned.position) >= laneOf(unsent.position)) ? returned : unsent;
+    const lowest = returned && (!unsent || isDroppedBefore(returned.position, unsent.position)) ? returned : unsent;
     return this.#hasUrgentLane ? this.next : lowest;
   }
 
@@ -1101,6 +1108,8 @@ export class Queue {
     const { dead, parked } = this.window.counts;
     if (head instanceof Page) this.#environment.loadHead(this, head);
     else if (!this.#moves(reason) || dead + parked < this.deadMax || this.#environment.mayShelve(this)) {
+      const shelf = this.window.shelves?.stalled.shelves.find((one) => firstOf(one) === head.position)?.shelf;
+      if (shelf !== undefined) this.#environment.change(this, { type: 'unshelved', shelf, count: 1 });
       this.discard(this.window.reach(head.position) as Slot, reason);
       return true;
     }

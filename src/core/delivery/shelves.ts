@@ -1,7 +1,7 @@
 /**
  * A shelf is an index of messages that have left the backlog, but would only fill the window: those behind a parked or
- * delayed message of their key or beyond its concurrency limit, and dead letters that wait to be moved. Unlike slots,
- * shelves can be spilled. deferred.ts has further kinds.
+ * delayed message of their key or beyond its concurrency limit, those behind a message that waits for a failing remote
+ * store, and dead letters that wait to be moved. Unlike slots, shelves can be spilled. deferred.ts has further kinds.
  */
 import type { TopicId } from '../../model/ids.ts';
 import { laneOf } from './backlog.ts';
@@ -11,6 +11,8 @@ import { type IndexTotals, QueueIndex } from './index/queue-index.ts';
 /** The names are part of the storage format. Positions must ascend, so each lane has its own shelves. */
 export const keyShelf = (key: string, lane = 0): string => `k${lane || ''}/${key}`;
 export const deadShelf = (position: number, reason: string): string => `d${laneOf(position)}/${reason}`;
+export const stalledShelf = (position: number, topic: TopicId | undefined): string => `s${laneOf(position)}/${topic}`;
+export const isStalledShelf = (name: string): boolean => name.startsWith('s');
 export const isDeadShelf = (name: string): boolean => name.startsWith('d');
 /** The key or the reason. */
 export const subjectOf = (name: string): string => name.slice(name.indexOf('/') + 1);
@@ -57,11 +59,12 @@ export class Shelves {
   readonly retrying = new ShelfSet();
   readonly following = new ShelfSet();
   readonly returning = new ShelfSet();
+  readonly stalled = new ShelfSet();
   /** The entries of deleted topics and hidden records that are kept for undo. They are in none of the sums and lists. */
   readonly kept = new ShelfSet();
   /** The shelves of keys whose turn may have come, or that have gone. */
   readonly due = new Set<string>();
-  readonly #sets = [this.blocked, this.dead, this.delayed, this.retrying, this.following, this.returning];
+  readonly #sets = [this.blocked, this.dead, this.delayed, this.retrying, this.following, this.returning, this.stalled];
   /** Null after a timed shelf has come or gone. */
   #timed: TimedShelves | null = null;
 
@@ -75,7 +78,7 @@ export class Shelves {
 
   /** The sets whose messages count as ready. */
   get waiting(): readonly ShelfSet[] {
-    return [this.blocked, this.following, this.returning];
+    return [this.blocked, this.following, this.returning, this.stalled];
   }
 
   sum(field: keyof IndexTotals, sets: readonly ShelfSet[] = this.#sets): number {
@@ -119,6 +122,7 @@ export class Shelves {
 
   #setOf(name: string): ShelfSet {
     if (isKeptShelf(name)) return this.kept;
+    if (isStalledShelf(name)) return this.stalled;
     return this[deferredKindOf(name) ?? (isDeadShelf(name) ? 'dead' : 'blocked')];
   }
 }

@@ -6,19 +6,25 @@
  * removes whole pieces of its index without reading them. It drops those pieces, or shelves them if their messages are to
  * become dead letters.
  */
+import { RELOCATION_LOG } from '../../model/queues/queue.ts';
 import { laneOf } from './backlog.ts';
 import { unshelve } from './deferring.ts';
+import type { DispatchSource, Stalled } from './dispatch.ts';
 import { packEntries } from './index/block.ts';
+import { Page } from './index/page.ts';
 import type { QueueIndex } from './index/queue-index.ts';
 import type { KeyLimit } from './key-limit.ts';
 import type { Queue, QueueEnvironment } from './queue.ts';
-import { deadShelf, firstOf, keyShelf, type Shelves, subjectOf } from './shelves.ts';
+import { deadShelf, firstOf, keyShelf, type Shelves, stalledShelf, subjectOf } from './shelves.ts';
 import { byPosition, type Slot } from './window.ts';
 
 /** The size of a window from which stuck keys leave it. */
 const CROWDED_SLOTS = 1_000;
 /** How many messages of a key return at once. */
 const KEY_RUN_MAX = 100;
+const PIECES_PER_TURN = 200;
+
+type Topics = Pick<DispatchSource, 'topicOf'>;
 
 export function tendShelves(queue: Queue, environment: QueueEnvironment): void {
   const { window } = queue;
@@ -28,6 +34,35 @@ export function tendShelves(queue: Queue, environment: QueueEnvironment): void {
   if (window.hasUnkeyed) return;
   if (window.keyLimit !== null) tendLimitedKeys(queue, window.keyLimit, environment);
   else if (window.shelves !== null) returnKeys(queue, window.shelves, environment);
+}
+
+/**
+ * The first of a topic's messages that wait for the remote store stays in the window, where each dispatch tries it.
+ * @param stalled the messages that a dispatch has passed, in their order, by the names of their shelves.
+ */
+export function shelveStalled(queue: Queue, stalled: Stalled, environment: QueueEnvironment & Topics): void {
+  const { window } = queue;
+  // An MQTT client may still acknowledge a message that it got before a recovery.
+  const { sentBelow = 0 } = queue.traits;
+  const mayLeave = (slot: Slot): boolean =>
+    slot.entry.position >= sentBelow && window.get(slot.entry.position) === slot;
+  for (const [name, slots] of stalled)
+    if (!shelve(queue, [...slots].slice(1).filter(mayLeave), () => name, environment)) return;
+  // An extension's pieces may have transient entries, which must not reach a shelf.
+  if (queue.extension === undefined)
+    for (const lane of window.backlog.lanes) shelvePieces(queue, lane, stalled, environment);
+}
+
+/** Moves the pieces at the head of a lane that have only one stalled topic, without reading them. */
+function shelvePieces(queue: Queue, lane: QueueIndex, stalled: Stalled, environment: QueueEnvironment & Topics): void {
+  for (const piece of lane.pieces.slice(0, PIECES_PER_TURN)) {
+    const logs = piece.extents.filter(({ log }) => !(piece instanceof Page && log === RELOCATION_LOG));
+    const [shelf = '', other] = new Set(logs.map(({ log }) => stalledShelf(piece.position, environment.topicOf(log))));
+    if (other !== undefined || !stalled.has(shelf) || !environment.mayShelve(queue)) return;
+    environment.change(queue, { type: 'spliced', ...lane.spliceOf(piece, [piece.stored()]), shelf });
+    environment.change(queue, { type: 'spliced', ...lane.spliceOf(piece, []) });
+    queue.wake();
+  }
 }
 
 function tendLimitedKeys(queue: Queue, limit: KeyLimit<Slot>, environment: QueueEnvironment): void {

@@ -9,7 +9,7 @@ import type { Enqueued } from './consumer.ts';
 import { deferredKindOf } from './deferred.ts';
 import type { IndexEntry, LogUsage } from './index/entry.ts';
 import type { Queue } from './queue.ts';
-import { isDeadShelf, subjectOf } from './shelves.ts';
+import { isDeadShelf, isStalledShelf, subjectOf } from './shelves.ts';
 import type { Slot } from './window.ts';
 
 export interface Inquiry {
@@ -28,6 +28,11 @@ const FILTERED: Whereabouts = { state: 'skipped', reason: "it does not match the
 
 const BLOCKED: Whereabouts = { state: 'waiting', reason: 'an earlier message with its key is unfinished' };
 
+const STALLED: Whereabouts = {
+  state: 'waiting',
+  reason: 'an earlier message of its topic has had to wait for the remote store',
+};
+
 const movesExpired = ({ deadLetterExpired, deadLetterTopic }: QueueSettings): boolean =>
   deadLetterExpired && deadLetterTopic !== '';
 
@@ -40,6 +45,7 @@ export function unfinishedState(queue: Queue, inquiry: Inquiry): Whereabouts | n
     const { entry, shelf } = inquiry.indexed;
     if (shelf === undefined) return waiting(queue, inquiry, entry);
     if (deferredKindOf(shelf) !== undefined) return stateOfDeferred(queue, shelf, entry);
+    if (isStalledShelf(shelf)) return STALLED;
     if (!isDeadShelf(shelf)) return BLOCKED;
     return queue.refused > 0
       ? { state: 'parked', reason: 'its dead letter cannot be moved' }

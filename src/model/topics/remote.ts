@@ -12,6 +12,8 @@ export const REMOTE_NAMESPACES = { tier: 'remote-tier', archive: 'remote-archive
 
 /** An object is closed at this size. */
 export const OBJECT_BYTES = 8 * MIB;
+/** How long a consumer's other topics wait for the store. This is the default of Kafka's `remote.fetch.max.wait.ms`. */
+export const REMOTE_WAIT_MS = 500;
 
 /** The codes' general hints are about the local disk. */
 const HINTS = {
