@@ -102,6 +102,7 @@ export class Application {
   readonly links = new Map<string, Link>();
   /** The topics that exist, with their numbers of partitions. */
   topics = new Map<string, number>();
+  tieredTopics = new Set<string>();
   table: string = TABLES[0];
   /** How many numbers that commands reported were compared with the ledger. */
   comparisons = 0;
@@ -275,6 +276,7 @@ export class Application {
   async refreshTopics(): Promise<void> {
     const topics = await this.client.admin().listTopics({ timeoutMs: 60_000 });
     this.topics = new Map(topics.map(({ name, partitions }) => [name, partitions.length]));
+    this.tieredTopics = new Set(topics.filter(({ settings }) => settings.tiered).map(({ name }) => name));
   }
 
   /** Sends one message to each of the topics in turn, until {@link pauseLoad}. */

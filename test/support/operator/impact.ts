@@ -51,7 +51,11 @@ export function checkDropped(app: Application, report: Report, consumer: Consume
   const isInTransit = ({ message }: Entry) =>
     message.topic === 'shop.reminders' ||
     (consumer.kind === 'actors' && message.id < app.conditionOf(consumer).heldFrom);
-  const isWaiting = (entry: Entry) => isUntouched(entry) && !isInTransit(entry) && hasPosition(app, consumer, entry);
+  // These queues copy the few records that would keep a segment on the local disk, and the copies outlast their topic.
+  const mayBeCopied = ({ message }: Entry) =>
+    ['amqp', 'mqtt'].includes(consumer.kind) && app.tieredTopics.has(message.topic);
+  const isWaiting = (entry: Entry) =>
+    isUntouched(entry) && !isInTransit(entry) && !mayBeCopied(entry) && hasPosition(app, consumer, entry);
   const most = sum(entries.map(({ isCommitted, permittedRepeats }) => Number(!isCommitted) + permittedRepeats));
   const range = [entries.filter(isWaiting).length, most + app.ledger.strangers];
   checkRange(app, report, `dropped for ${consumer.name}`, reported(report, consumer, 'dropped'), range);
