@@ -9,7 +9,8 @@ const END = 10;
 /** Topic N has the one log N, which is routed up to 0 and has these followers. */
 function setUp(...followers: Follower[][]) {
   const routed = new Map(followers.map((_, log) => [log, 0]));
-  const topicOf = (id: number) => ({ partitions: [id] });
+  const topicOf = (id: number) => ({ id, partitions: [id] });
+  const stalled = new Set<number>();
   const engine = {
     state: { routed, followers: new Map(followers.map((some, topic) => [topic, new Set(some)])) },
     client: { topics: { get: topicOf, ownerOf: (log: number) => ({ topic: topicOf(log) }) } },
@@ -17,12 +18,14 @@ function setUp(...followers: Follower[][]) {
     selections: { demand: () => {}, expectDemand: () => {} },
     reader: {
       isAbsent: () => false,
+      isStalled: (log: number) => stalled.has(log),
       find: (_log: number, _at: string, then: (found: object) => void) => then({ type: 'found', offset: END }),
     },
   };
   const barriers = new Barriers(engine as unknown as Engine, () => () => {});
   const passed: Follower[] = [];
   return {
+    stalled,
     ask(...askers: Follower[]) {
       for (const asker of askers) barriers.add(asker, { topics: [], passed: () => passed.push(asker) });
     },
@@ -39,6 +42,13 @@ test('a barrier waits for the topics of its own protocol, and not for the lag of
   const { ask, route } = setUp(['mqtt'], ['amqp'], [1], ['amqp', 2]);
   ask('mqtt', 'amqp', 1, 2);
   t.deepEqual([1, 2, 3, 0].map(route), [[], [], ['amqp', 1, 2], ['mqtt']]);
+});
+
+test('a barrier does not wait for a topic whose next record is stuck in the remote store', (t) => {
+  const { ask, route, stalled } = setUp(['mqtt'], ['mqtt'], ['mqtt']);
+  stalled.add(0);
+  ask('mqtt');
+  t.deepEqual([1, 2].map(route), [[], ['mqtt']]);
 });
 
 test('no barrier passes before the recovery has ended', (t) => {
