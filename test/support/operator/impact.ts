@@ -80,13 +80,26 @@ export function checkDeleted(app: Application, report: Report, topic: string): v
   checkRange(app, report, 'deleted', impactIn(report)?.deleted, [stored.length, sent.length + app.ledger.strangers]);
 }
 
+/** A new leader may append an epoch marker, which the reported numbers count, because they are differences of offsets. */
+async function countMarkers({ client }: Application, topic: string): Promise<number> {
+  const sumAt = async (at: 'begin' | 'end') =>
+    sum((await client.admin().offsets(topic, at)).map(({ offset }) => offset));
+  const begin = await sumAt('begin');
+  let records = 0;
+  for await (const _ of client.find({ topic, since: 0 })) records++;
+  return (await sumAt('end')) - begin - records;
+}
+
 /** Checks what a deletion of each topic would drop, for whatever backlogs the steps have left. Needs settled consumers. */
 export async function previewDeletions(app: Application): Promise<void> {
   for (const topic of Object.keys(TOPICS).filter((one) => app.topics.has(one))) {
     const command = `topic delete ${topic} --dry-run${app.site.layout.shortage === 'disk' ? ' --final' : ''}`;
     const { status, json } = await app.site.cli([...command.split(' '), '--json']);
     if (status !== 'done') continue;
+    const markers = app.site.layout.isCluster ? await countMarkers(app, topic) : 0;
+    app.ledger.strangers += markers;
     checkDeleted(app, { command, json }, topic);
     for (const reader of readersOf(topic)) checkDropped(app, { command, json }, reader, inTopic(topic));
+    app.ledger.strangers -= markers;
   }
 }

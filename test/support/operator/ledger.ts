@@ -64,7 +64,7 @@ const SPECIAL_PERIOD = 5;
 export class Ledger {
   /** Grows with every delivery. */
   progress = 0;
-  /** How many messages the operator has published. The consumers read them, but they have no entries. */
+  /** How many offsets have no entries: the messages that the operator has published, and markers while a count is checked. */
   strangers = 0;
   readonly #messages: Sent[] = [];
   readonly #counts = new Map<string, number>();
