@@ -127,6 +127,8 @@ export interface RetentionQuery {
   readonly ignoresKept?: true;
   /** Asks instead how many unfinished messages of queues and components the deleted offsets from `begin` up to `end` had. */
   readonly countsLosses?: true;
+  /** Asks instead for the first offset that has yet to be routed. Any replica may send this. */
+  readonly isRoutingOnly?: true;
   /** Asks instead which of the offsets from `begin` up to `end` are needed. Any replica may send this. */
   readonly erasure?: ErasureQuery;
 }

@@ -65,6 +65,12 @@ export class Retention {
       );
       return;
     }
+    if (query.isRoutingOnly) {
+      const lowest = this.#engine.state.routed.get(query.log) ?? query.end;
+      this.#engine.selections.demand(query.log, query.end);
+      this.#engine.whenCommitted(() => respond({ lowest }));
+      return;
+    }
     if (query.countsLosses) {
       respond({ lowest: query.end, lost: this.#lost(query), ...this.#readers(query) });
       return;

@@ -14,6 +14,7 @@ import { eraseWithinMsOf } from '../../../src/model/topics/erasure.ts';
 import { isTiered, type Topic, type TopicSettings } from '../../../src/model/topics/topic.ts';
 import { waitsNowFor } from '../../delivery/work.ts';
 import type { Continuation } from '../../messaging/continuation.ts';
+import { runTask, type Task } from '../../messaging/task.ts';
 import type { PartitionIdentity } from '../contract.ts';
 
 interface Owner {
@@ -22,10 +23,12 @@ interface Owner {
   readonly metadata: ShardMetadata;
   /** Called when entries have come or gone. */
   check(): void;
+  routedTo(): Task<number>;
 }
 
 /** Partitions are not told when an entry is given up. */
 const POLL_MS = 1_000;
+const ROUTING_POLL_MS = 200;
 
 export class HiddenRecords {
   /** Whether an undo can bring records back. */
@@ -34,6 +37,9 @@ export class HiddenRecords {
   readonly #owner: Owner;
   #topic: Topic | undefined;
   #isPolling = false;
+  /** The records before this offset have expired under the present rules, and are hidden once they are routed. */
+  #dueTo = 0;
+  #isAsking = false;
 
   constructor(context: Context<Continuation>, owner: Owner) {
     this.#context = context;
@@ -51,6 +57,7 @@ export class HiddenRecords {
     if (topic === undefined) return this.#topic === undefined && undoEntries(metadata.documents).size === 0;
     const known = this.#topic;
     this.#topic = topic;
+    if (known !== topic) this.#dueTo = 0;
     const start = topic.hiddenBefore?.[identity.index] ?? 0;
     const isUndone = known?.shortened?.some(({ undo }) => !topic.shortened?.some((one) => one.undo === undo));
     const hasOtherRules = known !== topic && (isUndone || isReadOnly(topic.mirror));
@@ -100,7 +107,7 @@ export class HiddenRecords {
     const inTier = log.remote?.expiredTo(settings) ?? 0;
     const consumers = waitsNowFor(metadata, identity, settings);
     const limits = consumers === 'work' ? { ...settings, retentionMs: -1 } : settings;
-    this.#hideTo(Math.max(inTier, consumers === 'all' ? 0 : this.#expiredWith(limits)));
+    this.#hideOnceRouted(Math.max(inTier, consumers === 'all' ? 0 : this.#expiredWith(limits)));
   }
 
   /** Hides the whole segments below an offset that no consumer needs. A tier would still have those that have not expired. */
@@ -110,7 +117,24 @@ export class HiddenRecords {
     const last = log.segments.findLast(
       (segment) => segment.end <= to && (segment !== log.active || to <= this.expiredTo),
     );
-    this.#hideTo(last?.end ?? 0);
+    this.#hideOnceRouted(last?.end ?? 0);
+  }
+
+  /** Routing skips hidden records, and an undo could not bring them to the indexed queues that have never had them. */
+  #hideOnceRouted(offset: number): void {
+    const { log } = this.#owner;
+    this.#dueTo = Math.max(this.#dueTo, offset);
+    if (this.#isAsking || !this.isKeeping || this.#dueTo <= log.hiddenTo) return;
+    this.#isAsking = true;
+    runTask(this.#owner.routedTo(), (routedTo) => {
+      if (this.isKeeping) this.#hideTo(Math.min(this.#dueTo, routedTo));
+      this.#isAsking = this.#dueTo > routedTo;
+      if (!this.#isAsking) return;
+      this.#context.after(ROUTING_POLL_MS, () => {
+        this.#isAsking = false;
+        this.#hideOnceRouted(0);
+      });
+    });
   }
 
   /** Like a deletion, this waits for the archive, so that a record is always found in one of the two. */

@@ -94,6 +94,14 @@ export class HolderQueries {
     return answers === null ? 0 : needsOf(metadata, { identity, end }, answers).lowest;
   }
 
+  /** The offset below which all records have reached their indexed queues. */
+  *routedTo(): Task<number> {
+    const { log, metadata } = this.#owner;
+    const end = log.highWatermark;
+    const answers = yield* this.#collect(coordinatorsOf(metadata, 'none'), { begin: 0, end, isRoutingOnly: true });
+    return answers === null ? 0 : Math.min(end, ...answers.map(({ lowest }) => lowest));
+  }
+
   /** How many unfinished messages of queues and components these offsets had. Null if a coordinator has not answered. */
   *lost(begin: number, end: number): Task<number | null> {
     const { identity, metadata } = this.#owner;

@@ -127,7 +127,14 @@ export class PartitionMaintenance {
     const { log, flushing, writer, reads, producers, init } = parts;
     reads.holders = () => this.#holders();
     const check = (): void => this.#retainThroughFlush();
-    this.#hidden = new HiddenRecords(context, { log, identity: parts.identity, metadata: init.metadata, check });
+    const routedTo = () => this.#holderQueries.routedTo();
+    this.#hidden = new HiddenRecords(context, {
+      log,
+      identity: parts.identity,
+      metadata: init.metadata,
+      check,
+      routedTo,
+    });
     this.#hidden.follow();
     this.compaction = new PartitionCompaction(context, {
       ...{ log, flushing, writer, reader: reads.reader, producers, lock: init.compactions },

@@ -102,9 +102,8 @@ function* noteLaterExpiry(
     const later = Math.min(lengthOf(own), lengthOf(spans) - entry.messages);
     for (const consumer of survey.shown((yield* survey.backlogs([topic], own, true)).dependents)) {
       if (consumer.unconsumed >= later || named.some((one) => isSame(one, consumer))) continue;
+      if (isRefilled(context, consumer)) continue;
       const command = rewindCommand(context, consumer, topic);
-      // A queue with offsets knows what it has skipped. Another may have missed a record that expired before it was routed.
-      if (command !== null && isRefilled(context, consumer)) continue;
       const way = command === null ? 'They can be read from the topic.' : `To be sure, run ${command}.`;
       survey.note(`Of those, ${consumerText(consumer)} may have skipped some. ${way}`);
     }

@@ -21,7 +21,7 @@ class Story {
   readonly #client;
   #topic!: Topic;
   #sent = 0;
-  /** Confirmed values, without those that may have expired before they were routed. */
+  /** Confirmed values. */
   readonly #written: string[] = [];
   readonly #ofOther: string[] = [];
   /** By queue: the values whose ack was sent, and whether that was confirmed. */
@@ -48,7 +48,7 @@ class Story {
       ]);
       if (!done) yield* cluster.reconnect(this.#client);
       yield* cluster.sleep(0, 2_000);
-      yield* this.#write(this.#topic, isEmptied ? this.#written : [], 20);
+      for (let count = isEmptied ? 1 : 60; count > 0; count--) yield* this.#write(this.#topic, this.#written, 20);
       if (random.chance(0.7)) yield* this.#consume();
       if (isEmptied) yield* this.#describe();
     }
