@@ -91,11 +91,9 @@ export class Barriers {
     }
   }
 
-  /** The topics of those of these logs whose next record to route waits for the store. */
-  stalledTopics(logs: Iterable<readonly [PartitionId, unknown]>): Set<TopicId | undefined> {
+  waitsForStore(log: PartitionId): boolean {
     const { state, reader } = this.#engine;
-    const stalled = [...logs].filter(([log]) => reader.isStalled(log, state.routed.get(log) as number));
-    return new Set(stalled.map(([log]) => this.#topicOf(log)));
+    return reader.isStalled(log, state.routed.get(log) ?? 0);
   }
 
   #topicOf(log: PartitionId): TopicId | undefined {
@@ -109,7 +107,7 @@ export class Barriers {
         ([log, end]) => (routed.get(log) ?? end) < end && !this.#engine.kept.hasLog(log),
       );
       for (const [log, end] of lagging) this.#engine.selections.demand(log, end);
-      const stalled = this.stalledTopics(lagging);
+      const stalled = new Set(lagging.filter(([log]) => this.waitsForStore(log)).map(([log]) => this.#topicOf(log)));
       if (lagging.some(([log]) => !stalled.has(this.#topicOf(log)))) return;
     }
     // A partition that is unfollowed and followed again in this round must not be read twice.

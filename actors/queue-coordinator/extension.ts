@@ -177,6 +177,8 @@ export interface ExtensionHost<Entry = unknown> {
      * topic must be offsets at which another coordinator has been, and while partition 0 has one, the default is 0.
      */
     limit(partition: PartitionId, offset: number): void;
+    /** The next record to route is only in a remote store that fails. */
+    waitsForStore(partition: PartitionId): boolean;
   };
   readonly topics: Pick<TopicDirectory, 'get' | 'all' | 'ownerOf' | 'ensure' | 'alter'>;
   /** The fault for something that queue memory has no room for, such as `another session`. */

@@ -183,8 +183,8 @@ export class Router {
 
   #whenCaughtUp(then: () => void): void {
     this.barrier(EVERYONE, (failure) => {
-      if (failure === null && !this.paused && this.#barriers.stalledTopics(this.#engine.state.routed).size === 0)
-        then();
+      const isStalled = this.#engine.state.routed.keys().some((log) => this.waitsForStore(log));
+      if (failure === null && !this.paused && !isStalled) then();
       else this.#engine.client.after(RETRY_MS, () => this.#whenCaughtUp(then));
     });
   }
@@ -310,6 +310,10 @@ export class Router {
     if (offset === Number.POSITIVE_INFINITY) this.#limits.delete(log);
     else this.#limits.set(log, offset);
     this.#sources.get(log)?.reset();
+  }
+
+  waitsForStore(log: PartitionId): boolean {
+    return this.#barriers.waitsForStore(log);
   }
 
   /** Call after a log's routed offset has moved back. */

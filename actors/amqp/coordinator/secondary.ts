@@ -166,19 +166,19 @@ export class Secondary extends Role<SecondaryRecord> {
     return (this.#sync as SyncCommand).upTo.map(([topic]) => cut.find(([id]) => id === topic) ?? [topic, []]);
   }
 
-  /** `upTo` is lower than an earlier cut if a topic without fsync has lost records. */
+  /**
+   * `upTo` is lower than an earlier cut if a topic without fsync has lost records. As in a barrier, a topic that waits
+   * for a failing store is left out, because it would hold up every request of the virtual host.
+   */
   #hasReached(cut: Cut): boolean {
     const { host, sources } = this.environment;
     const { upTo } = this.#sync as SyncCommand;
     return cut.every(([topic, offsets]) => {
       const logs = sources.tagOf(topic) === undefined ? undefined : host.topics.get(topic)?.partitions;
-      return (
-        logs === undefined ||
-        offsets.every(
-          (offset, index) =>
-            (host.routedTo(logs[index] as PartitionId) ?? 0) >= Math.min(offset, offsetIn(upTo, topic, index)),
-        )
-      );
+      if (logs === undefined) return true;
+      const isRouted = (offset: number, index: number): boolean =>
+        (host.routedTo(logs[index] as PartitionId) ?? 0) >= Math.min(offset, offsetIn(upTo, topic, index));
+      return offsets.every(isRouted) || logs.some((log) => host.router.waitsForStore(log));
     });
   }
 

@@ -8,6 +8,7 @@ import mqtt from 'mqtt';
 import { freePorts } from '../../../src/testing/free-ports.ts';
 import { startFolder } from '../../support/object-stores.ts';
 import { offloaded, range, startBroker } from '../../support/remote/harness.ts';
+import { shardsOr } from '../../support/shards.ts';
 import { until } from '../../support/until.ts';
 
 const test = anyTest.serial;
@@ -15,6 +16,8 @@ const server = await startFolder();
 const port = await freePorts(2);
 const { node, client, stop } = await startBroker({
   ...server.settings,
+  // With several shards, an AMQP virtual host has secondaries, which route behind its primary.
+  shards: shardsOr(3),
   ...{ 'mqtt.enabled': true, 'mqtt.port': port, 'amqp.enabled': true, 'amqp.port': port + 1 },
 });
 anyTest.after.always(() => stop().finally(server.stop));
