@@ -16,6 +16,10 @@ const FEATURES = {
   conditions: 11,
   /** It would go on serving a deleted archive, and its controller would never remove the objects. */
   archiveEdits: 11,
+  /** Its transaction coordinators would ignore the batches and offsets in a decision. */
+  loggedCommits: 11,
+  /** It has no mailboxes. */
+  directReplies: 11,
 } as const;
 
 /** Whether every node of the cluster has the feature. */

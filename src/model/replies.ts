@@ -1,0 +1,16 @@
+/** A direct reply goes to its caller's mailbox in the broker's memory, instead of to a topic that other callers read. */
+import type { RecordHeader } from '../records/record.ts';
+
+/** The header of a request that names its caller's mailbox. A responder that does not know it uses `reply-to`. */
+export const REPLY_MAILBOX = 'reply-mailbox';
+
+export const isMailbox = (text: string): boolean => /^[0-9a-f]{32}$/.test(text);
+
+/** Part of the storage format, because a logged commit holds its replies. */
+export interface DirectReply {
+  /** The request's `reply-to`. Sending needs the right to write to this topic, and receiving the right to read it. */
+  readonly topic: string;
+  readonly mailbox: string;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+}
