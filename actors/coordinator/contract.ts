@@ -4,7 +4,12 @@ import type { Address } from '../../runtime/actor.ts';
 import type { Allowance, Principal } from '../../src/model/access/access.ts';
 import type { Fault } from '../../src/model/faults.ts';
 import type { Epoch, PartitionId } from '../../src/model/ids.ts';
-import type { GroupReply, GroupRequest, SettleOffsetsRequest } from '../../src/requests/calls/groups.ts';
+import type {
+  GroupReply,
+  GroupRequest,
+  SettleOffsetsRequest,
+  StoreOffsetsRequest,
+} from '../../src/requests/calls/groups.ts';
 import type { PartitionRequest } from '../partition/contract.ts';
 
 export type { GroupReply, GroupRequest };
@@ -27,7 +32,7 @@ export type CoordinatorRequest = {
   /** Identifies the transaction coordinator that sent a marker. */
   readonly sender?: { readonly log: PartitionId; readonly epoch: Epoch };
   /** → `answered` or `refused`. */
-  readonly ask: GroupRequest | SettleOffsetsRequest;
+  readonly ask: GroupRequest | SettleOffsetsRequest | StoreOffsetsRequest;
 };
 
 /** Reads the coordinator's partition of `__consumer_offsets`. The responses are those of a partition. */

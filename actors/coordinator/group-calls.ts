@@ -222,6 +222,9 @@ export class GroupCalls {
       case 'commitInTransaction':
         this.transactions.commit({ request, ask, from }, openedAt);
         break;
+      case 'storeOffsets':
+        this.transactions.store({ request, ask, from });
+        break;
       case 'settleOffsets':
         this.transactions.settle({ request, ask, from });
         break;

@@ -3,10 +3,11 @@
  * a group is verified with the transaction coordinator.
  */
 import type { Context } from '../../runtime/actor.ts';
-import { commitInTransaction, settleOffsets } from '../../src/core/group/offsets/pending-commits.ts';
+import { commitInTransaction, settleOffsets, storeOffsets } from '../../src/core/group/offsets/pending-commits.ts';
+import type { GroupRecord } from '../../src/core/group/record.ts';
 import { CommitConnectionGuards } from '../../src/core/transaction/connection-guards.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
-import type { SettleOffsetsRequest } from '../../src/requests/calls/groups.ts';
+import type { SettleOffsetsRequest, StoreOffsetsRequest } from '../../src/requests/calls/groups.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { Verifications } from '../partition/write/verifications.ts';
 import type { TransactionsResponse } from '../transactions/contract.ts';
@@ -87,7 +88,16 @@ export class GroupTransactions {
   settle({ ask, ...incoming }: Incoming<SettleOffsetsRequest>): void {
     this.#verifications.get(ask.group)?.ended(ask.producer);
     const decision = settleOffsets(this.#state.groups, ask);
-    const refused = decision.ok ? this.#log.propose(decision.value === null ? [] : [decision.value]) : decision.fault;
+    if (decision.ok) this.#write(incoming, decision.value);
+    else this.#log.respond(incoming, decision.fault);
+  }
+
+  store({ ask, ...incoming }: Incoming<StoreOffsetsRequest>): void {
+    this.#write(incoming, storeOffsets(this.#state.groups, this.#state.topics, ask, this.#state.committedAt));
+  }
+
+  #write(incoming: Omit<Incoming<never>, 'ask'>, record: GroupRecord | null): void {
+    const refused = this.#log.propose(record === null ? [] : [record]);
     if (refused !== null) this.#log.respond(incoming, refused);
     else this.#log.settled(incoming);
   }

@@ -76,6 +76,10 @@ type PartitionCall =
        * Set for transactional batches. With `joins`, the first batch adds the partition to the transaction (KIP-890).
        */
       readonly transaction?: { readonly id: string; readonly joins: boolean } | undefined;
+      /** `bytes` is only the header of a batch. The reply says whether the batch would be taken, and has the high watermark. */
+      readonly checkOnly?: true;
+      /** The batch has passed that check, and its commit is decided. Like a marker, it passes the limits and a freeze. */
+      readonly isDecided?: true;
       /** The producer's first batch for this partition was sent earlier and is not acknowledged yet. */
       readonly follows?: true | undefined;
       /**

@@ -393,7 +393,11 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
 
   /** A kept topic takes the markers of open transactions, and what the broker still owes it. */
   #keptRefusal(message: PartitionRequest): Fault | null {
-    const isOfClient = message.type === 'append' && !isBrokerProducer(readProducerId(message.bytes)) && !message.undo;
+    const isOfClient =
+      message.type === 'append' &&
+      !isBrokerProducer(readProducerId(message.bytes)) &&
+      !message.undo &&
+      !message.isDecided;
     return isOfClient || message.type === 'watch' || message.type === 'trim' ? DELETED : null;
   }
 
@@ -574,7 +578,7 @@ class PartitionActor implements Actor<Inbox>, AppendEvents {
 
   #spaceRefusal(log: PartitionLog, message: PartitionRequest): Fault | null {
     if (this.#space.refusal === null || !needsSpace(log)) return null;
-    if (message.type === 'append') return this.#space.admit(message.bytes);
+    if (message.type === 'append') return this.#space.admit(message.bytes, message.isDecided);
     return message.type === 'appendAt' ? this.#space.refusal : null;
   }
 

@@ -23,6 +23,7 @@ import { type Task, wait } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
 import type { RequestContext } from './request-context.ts';
 import { catalogStep } from './request-context.ts';
+import { awaitCommits } from './transactions.ts';
 
 const IN_FLIGHT_MAX = 256;
 /** Below the time after which a client gives up its connection. */
@@ -83,8 +84,11 @@ export function* takeCut(
       return failed('UNAVAILABLE', 'a mirror is being promoted');
     const others = logsOf(catalog.value.records).filter(({ log }) => !ends.has(log));
     const added = others.filter(({ log }) => !begins.has(log));
+    // A restore of single topics has no coordinator that would finish a logged commit.
     const refusal =
-      (yield* findBegins(added, deadline)) ?? (yield* askAll(context, others, { type: 'confirm' }, deadline, ends));
+      (yield* awaitCommits(context, {}, deadline)) ??
+      (yield* findBegins(added, deadline)) ??
+      (yield* askAll(context, others, { type: 'confirm' }, deadline, ends));
     return refusal === null ? catalog : { ok: false, fault: refusal };
   }
   const catalog = yield* whileHeld();

@@ -16,6 +16,7 @@ import {
   type GroupRequest,
 } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
+import { runTask, type Task } from '../messaging/task.ts';
 import {
   allowanceOf,
   type Done,
@@ -27,8 +28,12 @@ import {
   refuse,
   respondTo,
 } from './request-context.ts';
+import { awaitCommits } from './transactions.ts';
 
 type Answered = Extract<CoordinatorResponse, { readonly type: 'answered' }>;
+
+/** After this time, a read goes ahead although a transaction coordinator has not answered. */
+const STALE_READ_MS = 2_000;
 
 /** Requests that go to every coordinator. */
 type ListRequest = Extract<GroupRequest, { readonly call: 'groups' | 'alteredGroups' }>;
@@ -43,8 +48,21 @@ export function groupCall(context: RequestContext, request: GroupRequest, done: 
   const isConfig = request.call === 'groupSettings' || request.call === 'alterGroup';
   const elsewhere = isConfig ? null : redirection(context, coordinator);
   const refusal = elsewhere ?? ownerRefusal(context, request);
-  if (refusal !== null) refuse(done, refusal);
-  else askGroupCoordinator(context, coordinator, markedAsReset(context, request), waitOf(request), respondTo(done));
+  const ask = (failure: Fault | null): void =>
+    failure !== null
+      ? refuse(done, failure)
+      : askGroupCoordinator(context, coordinator, markedAsReset(context, request), waitOf(request), respondTo(done));
+  if (refusal === null && mayBeOwned(request.group)) runTask(awaitOffsets(context, request), ask);
+  else ask(refusal);
+}
+
+/** The offsets of a component's logged commits reach its group a moment later. A change must not be overwritten by them. */
+function* awaitOffsets(context: RequestContext, request: Exclude<GroupRequest, ListRequest>): Task<Fault | null> {
+  const { group, call } = request;
+  const isChange = isDestructive(request) || call === 'commit' || call === 'commitOffsets';
+  const deadline = context.monotonic() + (isChange ? RESPONSE_MS_MAX : STALE_READ_MS);
+  const failure = yield* awaitCommits(context, { group, ...(isChange && { isFinal: true }) }, deadline);
+  return isChange ? failure : null;
 }
 
 /** The calls of consumers that a running component's group refuses. They would retry GROUP_NOT_EMPTY for ever. */

@@ -4,6 +4,9 @@
  */
 
 import type { Refused, Unnumbered } from '../../runtime/ask.ts';
+import { transactionsOf } from '../../src/core/transaction/hash.ts';
+import { actorTopicsOf } from '../../src/model/components/keyed-actors.ts';
+import { STORE_SOURCE, taskIdOf } from '../../src/model/components/plugins.ts';
 import { type Fault, ok, type Result } from '../../src/model/faults.ts';
 import { supports } from '../../src/model/features.ts';
 import { CATALOG_PARTITION, id, type PartitionId, type PartitionIndex } from '../../src/model/ids.ts';
@@ -31,6 +34,7 @@ import {
   type Serving,
   together,
 } from './request-context.ts';
+import { awaitCommits } from './transactions.ts';
 import { addUnconsumed } from './unconsumed.ts';
 
 type Success = Exclude<PartitionResponse, Refused>;
@@ -118,6 +122,9 @@ export function deleteRecords(context: RequestContext, request: RequestOf<'delet
   );
 }
 
+/** Outlasts a failover. The description is also needed during an outage, so it does not fail afterwards. */
+const ACTORS_WAIT_MS = 5_000;
+
 /** Writes markers for an administrator, bypassing the transaction coordinator. */
 export function markTransaction(context: RequestContext, asked: RequestOf<'markTransaction'>, done: Done): void {
   const { places, producer, epoch, commit, coordinatorEpoch, protocol } = asked;
@@ -169,8 +176,20 @@ function* describePartitions(context: RequestContext, topic: Topic): Serving {
   const { cluster, clustered } = context.metadata;
   const placement = topic.partitions.flatMap((log) => replicasOf(cluster, log) ?? []);
   const version = supports(cluster, 'conditions') && { version: topicVersion(topic) };
+  yield* awaitActors(context, topic);
   const partitions = yield* together(topic.partitions.map((log, index) => reportOf(context, log, id(index))));
   return ok({ call: 'describeTopic', topic, partitions, ...version, ...(clustered && { placement }) });
+}
+
+/** An actor's reply leaves before its state is written. A client then reads that state up to the ends in the description. */
+function* awaitActors(context: RequestContext, { name, partitions: logs, configText }: Topic): Task {
+  const plugin = name.split('.')[1] ?? '';
+  const { state, repartition } = actorTopicsOf(plugin);
+  if (name !== state || configText?.[STORE_SOURCE] !== repartition) return;
+  const coordinators = new Set(
+    logs.map((_, index) => transactionsOf(taskIdOf(`plugin.${plugin}`, repartition, index))),
+  );
+  yield* awaitCommits(context, { logs }, context.monotonic() + ACTORS_WAIT_MS, coordinators);
 }
 
 function* reportOf(

@@ -7,12 +7,15 @@ import { PATTERN_TOO_COSTLY, Pattern } from '../../src/core/group/pattern.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
 import type { PackedPartition } from '../../src/core/transaction/record.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
+import { supports } from '../../src/model/features.ts';
 import { FIRST_TRANSACTION_PARTITION, type PartitionId, TRANSACTION_PARTITIONS } from '../../src/model/ids.ts';
 import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
 import type { RequestOf } from '../../src/requests/request.ts';
 import { gatherEach } from '../messaging/gather.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
+import { ask as askActor, type Task } from '../messaging/task.ts';
 import {
+  type AwaitCommits,
   type TransactionsCall,
   type TransactionsReply,
   type TransactionsRequest,
@@ -25,11 +28,16 @@ import {
   type Done,
   gatherWhole,
   NO_HOLDS,
+  pause,
   RESPONSE_MS_MAX,
   type RequestContext,
   redirection,
   refuse,
+  together,
 } from './request-context.ts';
+
+const COORDINATORS = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) => FIRST_TRANSACTION_PARTITION + index);
+const RETRY_MS = 100;
 
 export function openProducer(context: RequestContext, request: RequestOf<'openProducer'>, done: Done): void {
   const open = { ...request, call: 'open', openedAt: context.openedAt, allowance: allowanceOf(context) } as const;
@@ -51,7 +59,7 @@ export function inspectTransaction(
 }
 
 /** Asks the coordinator of a transactional id. If it refuses, the client's request is refused too. */
-function askOwner<Call extends Exclude<TransactionsCall, { readonly call: 'list' }>>(
+function askOwner<Call extends Exclude<TransactionsCall, { readonly call: 'list' | 'awaitCommits' }>>(
   context: RequestContext,
   asked: Call,
   done: Done,
@@ -81,6 +89,28 @@ function ask(
   );
 }
 
+/** Asks the coordinators again until the deadline, because one may be failing over. Returns the first failure. */
+export function* awaitCommits(
+  context: RequestContext,
+  asked: Omit<AwaitCommits, 'call'>,
+  deadline: number,
+  coordinators: Iterable<number> = COORDINATORS,
+): Task<Fault | null> {
+  const { actor, metadata } = context;
+  if (!supports(metadata.cluster, 'loggedCommits')) return null;
+  const request = { type: 'transact', ask: { call: 'awaitCommits', ...asked } } as const;
+  function* awaitAt(key: number): Task<Fault | null> {
+    for (; ; yield* pause(context, RETRY_MS)) {
+      const to = leaderAddress(metadata, key, transactionsAddress);
+      const response = yield* askActor<TransactionsRequest, TransactionsResponse>(actor, to, request, deadline);
+      const result = response.type === 'transacted' ? response.result : ({ ok: false, fault: response.fault } as const);
+      if (result.ok) return null;
+      if (context.monotonic() + RETRY_MS >= deadline) return result.fault;
+    }
+  }
+  return (yield* together([...coordinators].map(awaitAt))).find((failure) => failure !== null) ?? null;
+}
+
 export function transactions(context: RequestContext, request: RequestOf<'transactions'>, done: Done): void {
   const text = request.pattern ?? '';
   const pattern = Pattern.compile(text);
@@ -90,9 +120,7 @@ export function transactions(context: RequestContext, request: RequestOf<'transa
   }
   const fits = ({ transaction }: TransactionSummary): boolean => text === '' || pattern.value.matches(transaction);
   // Kafka clients merge the lists of all brokers.
-  const keys = Array.from({ length: TRANSACTION_PARTITIONS }, (_, index) => FIRST_TRANSACTION_PARTITION + index).filter(
-    (key) => redirection(context, key) === null,
-  );
+  const keys = COORDINATORS.filter((key) => redirection(context, key) === null);
   const settle = gatherWhole<TransactionsReply>(keys.length, done, (replies) => {
     const all = replies.flatMap((reply) => (reply.call === 'list' ? reply.transactions.filter(fits) : []));
     if (pattern.value.overBudget) refuse(done, PATTERN_TOO_COSTLY);

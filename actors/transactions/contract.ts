@@ -19,20 +19,33 @@ export interface TransactionsInit extends WithMetadata {
   readonly transactionBudget: HeapBudget;
 }
 
-/** `list` goes to every coordinator, other calls to `transactionsOf(id)`. */
+/** `list` and `awaitCommits` go to any coordinator, other calls to `transactionsOf(id)`. */
 export type TransactionsCall =
   | ({ readonly call: 'open' } & Open & ConnectionInfo)
   /** Sent by the producer (protocol 1), and by a partition or group before a transaction's first write to it. */
   | ({ readonly call: 'join' } & Join & Partial<ConnectionInfo>)
   | ({ readonly call: 'end' } & End & ConnectionInfo)
   | { readonly call: 'inspect'; readonly transaction: string }
-  | { readonly call: 'list' };
+  | { readonly call: 'list' }
+  | AwaitCommits;
+
+/** Responds once the logged commits that are decided by now have reached these partitions, or this group, or all partitions. */
+export interface AwaitCommits {
+  readonly call: 'awaitCommits';
+  readonly logs?: readonly number[];
+  readonly group?: string;
+  /** No new commit can reach them any more. After the response, the coordinator sends them nothing, not even a repeat. */
+  readonly isFinal?: true;
+}
 /** When the client's connection was opened, in Unix ms. */
 interface ConnectionInfo {
   readonly openedAt: number;
 }
 export type TransactionsReply =
-  | ({ readonly call: 'open' | 'end' } & Writer)
+  | ({ readonly call: 'open' } & Writer)
+  /** For a logged commit, `ends` has the high watermark of each batch's partition from before the commit. */
+  | ({ readonly call: 'end'; readonly ends?: readonly number[] } & Writer)
+  | { readonly call: 'awaitCommits' }
   | ({ readonly call: 'join' } & Joined)
   | { readonly call: 'inspect'; readonly report: ReplyOf<'inspectTransaction'> }
   | { readonly call: 'list'; readonly transactions: readonly TransactionSummary[] };

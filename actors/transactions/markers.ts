@@ -1,11 +1,12 @@
 /**
- * Sends commit and abort markers to a transaction's partitions and groups, retrying until each has acknowledged.
- * Duplicate markers have no effect.
+ * Sends what follows from a decision, and retries until each target has acknowledged: the markers for a transaction's
+ * partitions and groups, and the batches, replies and offsets of a logged commit. A repeat has no effect.
  */
 
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { Unnumbered } from '../../runtime/ask.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
+import type { GroupOffsets } from '../../src/core/transaction/record.ts';
 import type { Transaction } from '../../src/core/transaction/transaction.ts';
 import type { Fault, FaultCode } from '../../src/model/faults.ts';
 import type { Epoch, NodeId } from '../../src/model/ids.ts';
@@ -14,6 +15,7 @@ import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts'
 import { type CoordinatorRequest, coordinatorAddress } from '../coordinator/contract.ts';
 import { leaderAddress } from '../messaging/leaders.ts';
 import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
+import { type RepliesRequest, repliesAddress, replyLogOf } from '../replies/contract.ts';
 
 /** Concurrency per transaction, so that a large one cannot fill the shared cross-thread rings. */
 const IN_FLIGHT_MAX = 64;
@@ -23,19 +25,24 @@ const RETRY_MS = 2_000;
 const FINAL_FAULTS: readonly FaultCode[] = ['UNKNOWN_PARTITION', 'UNKNOWN_TOPIC', 'UNKNOWN_GROUP', 'PRODUCER_FENCED'];
 
 /** The coordinator that sends the markers. */
-interface MarkerSource {
+export interface MarkerSource {
   readonly metadata: ShardMetadata;
   readonly log: PartitionId;
   epoch(): Epoch;
 }
 
-interface Target {
-  /** The partition, or the state log of the group. */
+type Sender = NonNullable<CoordinatorRequest['sender']>;
+type Marker = Unnumbered<PartitionRequest | CoordinatorRequest | RepliesRequest>;
+
+interface Destination {
+  /** The partition, or the state log of the group or the mailboxes. */
   readonly log: PartitionId;
   addressOf(node: NodeId, log: PartitionId): Address<never>;
+  readonly marker: Marker;
+}
+interface Target extends Destination {
   /** The leader when the marker was last sent. */
   sentTo: NodeId | null;
-  readonly marker: Unnumbered<PartitionRequest | CoordinatorRequest>;
   /** The number of the pending request; 0 if none. */
   request: number;
 }
@@ -57,10 +64,16 @@ export class TransactionMarkers {
     this.#onComplete = onComplete;
   }
 
-  /** Starts sending markers. The decision must already be committed to the log. */
-  begin(transaction: Transaction): void {
+  isSending(transaction: Transaction): boolean {
+    return this.#markings.has(transaction);
+  }
+
+  /** Starts sending. The decision must already be committed to the log. */
+  begin(transaction: Transaction, destinationsOf: (sender: Sender) => Iterable<Destination>): void {
     if (this.#markings.has(transaction)) return;
-    const marking: Marking = { transaction, targets: new Set(this.#targetsOf(transaction)) };
+    const destinations = destinationsOf({ log: this.#source.log, epoch: this.#source.epoch() });
+    const targets = new Set(Array.from(destinations, (one): Target => ({ ...one, sentTo: null, request: 0 })));
+    const marking: Marking = { transaction, targets };
     this.#markings.set(transaction, marking);
     this.#sendMore(marking);
   }
@@ -83,7 +96,7 @@ export class TransactionMarkers {
     return FINAL_FAULTS.includes(code);
   }
 
-  #addressOf({ log, addressOf }: Target): Address<PartitionRequest | CoordinatorRequest> {
+  #addressOf({ log, addressOf }: Target): Address<PartitionRequest | CoordinatorRequest | RepliesRequest> {
     return leaderAddress(this.#source.metadata, log, addressOf) as Address;
   }
 
@@ -131,18 +144,34 @@ export class TransactionMarkers {
       this.#context.monotonic() + RETRY_MS,
     );
   }
-
-  *#targetsOf({ places, groups, producer, epoch, commit }: Transaction): Generator<Target> {
-    const sender = { log: this.#source.log, epoch: this.#source.epoch() };
-    const fresh = { sentTo: null, request: 0 };
-    for (const partition of places.keys()) {
-      const marker = { type: 'mark', producer, epoch, commit, coordinatorEpoch: sender.epoch } as const;
-      yield { log: id(partition), addressOf: partitionAddress, marker, ...fresh };
-    }
-    for (const group of groups) {
-      const ask = { call: 'settleOffsets', group, producer, epoch, commit } as const;
-      const marker = { type: 'ask', client: '', host: '', openedAt: 0, sender, ask } as const;
-      yield { log: id(coordinatorOf(group)), addressOf: coordinatorAddress, marker, ...fresh };
-    }
-  }
 }
+
+function toGroup(ask: CoordinatorRequest['ask'] & { readonly group: string }, sender: Sender): Destination {
+  const marker = { type: 'ask', client: '', host: '', openedAt: 0, sender, ask } as const;
+  return { log: id(coordinatorOf(ask.group)), addressOf: coordinatorAddress, marker };
+}
+
+export function* endingOf(transaction: Transaction, sender: Sender): Generator<Destination> {
+  const { places, groups, producer, epoch, commit, effects } = transaction;
+  for (const [partition, bytes] of effects?.batches ?? []) {
+    const marker = {
+      type: 'append',
+      acks: 'all',
+      bytes,
+      isDecided: true,
+      transaction: { id: transaction.id, joins: false },
+    } as const;
+    yield { log: id(partition), addressOf: partitionAddress, marker };
+  }
+  for (const partition of places.keys()) {
+    const marker = { type: 'mark', producer, epoch, commit, coordinatorEpoch: sender.epoch } as const;
+    yield { log: id(partition), addressOf: partitionAddress, marker };
+  }
+  for (const group of groups) yield toGroup({ call: 'settleOffsets', group, producer, epoch, commit }, sender);
+  for (const [log, replies] of Map.groupBy(effects?.replies ?? [], ({ mailbox }) => replyLogOf(mailbox)))
+    yield { log, addressOf: repliesAddress, marker: { type: 'deliverReplies', replies } };
+}
+
+export const offsetsTo = (offsets: GroupOffsets, sender: Sender): Destination[] => [
+  toGroup({ call: 'storeOffsets', ...offsets }, sender),
+];

@@ -24,18 +24,22 @@ import type { Transaction } from '../../src/core/transaction/transaction.ts';
 import { Transactions } from '../../src/core/transaction/transactions.ts';
 import { type Fault, failed, fault, type Result } from '../../src/model/faults.ts';
 import { id, type PartitionId, type PartitionIndex, type TopicId } from '../../src/model/ids.ts';
+import { ROUND_MS_MIN } from '../../src/model/topics/erasure.ts';
 import type { TransactionSummary } from '../../src/requests/calls/transactions.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import { StateLog, type StateLogMessage, type StateLogWake, type StateMachine } from '../state/log.ts';
+import { checkBatches } from './batch-check.ts';
 import type {
+  AwaitCommits,
   TransactionsCall,
   TransactionsInit,
   TransactionsReply,
   TransactionsRequest,
   TransactionsResponse,
 } from './contract.ts';
-import { TransactionMarkers } from './markers.ts';
+import { endingOf, TransactionMarkers } from './markers.ts';
+import { OwedOffsets } from './owed-offsets.ts';
 
 type Wake = { readonly type: 'wake' };
 type Inbox = TransactionsRequest | StateLogMessage | Drain | Wake;
@@ -44,6 +48,10 @@ type End = Extract<TransactionsCall, { readonly call: 'end' }>;
 interface Incoming {
   readonly message: TransactionsRequest;
   readonly from: Address;
+  /** Set once the partitions of a logged commit have accepted its batches. `fences` is the coordinator's count before that. */
+  readonly checked?: { readonly ends: readonly number[]; readonly fences: number };
+  /** For `awaitCommits`: whether the commits that it found have been written. */
+  readonly isOver?: () => boolean;
 }
 interface Waiting extends Incoming {
   readonly until: 'ended' | 'producer';
@@ -56,6 +64,8 @@ const BEGIN_MS = 1_500;
 const TICK_MS = 250;
 const TIMEOUT_TICK_MS = 1_000;
 const EXPIRY_TICK_MS = 60_000;
+/** An `ended` record waits this long for a further record, because its own write could delay the next commit. */
+const QUIET_MS = 250;
 /** Limits the transactions that time out, and the ids that expire, in one check. */
 const ENDED_PER_TICK = 1_000;
 /** A request that waits longer fails with a retriable error. */
@@ -65,6 +75,7 @@ const CATALOG_MS_MAX = 60_000;
 /** Limit for each of the two request queues. */
 const WAITING_MAX = 10_000;
 
+const AWAITED = { call: 'awaitCommits' } as const;
 const STALE_CONNECTION = 'the producer has since used a newer connection; retry the request';
 
 export function makeTransactions(context: Context<Inbox>, key: string, init: TransactionsInit): Actor<Inbox> {
@@ -77,6 +88,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   readonly #init: TransactionsInit;
   readonly #log: StateLog<TransactionRecord>;
   readonly #markers: TransactionMarkers;
+  readonly #offsets: OwedOffsets;
   #transactions: Transactions;
   #guards = new ConnectionGuards();
   #begun = false;
@@ -91,6 +103,11 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   #timer: Timer | null = null;
   #wakesAt = Number.POSITIVE_INFINITY;
   #expiryAt = 0;
+  #erasureAt = 0;
+  /** When the deferred records are written, on the monotonic clock. */
+  #writesAt = Number.POSITIVE_INFINITY;
+  /** Counts the final `awaitCommits` calls. A check of batches from before one of them no longer counts. */
+  #fences = 0;
 
   constructor(context: Context<Inbox>, partition: PartitionId, init: TransactionsInit) {
     this.#context = context;
@@ -101,12 +118,18 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#markers = new TransactionMarkers(context as unknown as Context<never>, source, (one) =>
       this.#markersWritten(one),
     );
+    this.#offsets = new OwedOffsets(context as unknown as Context<never>, source, (one, rest) => {
+      if (this.#log.refusal !== null) return false;
+      this.#finish({ transaction: one.id, at: context.now(), type: 'owed', ...rest });
+      return true;
+    });
     this.#wakeAfter(BEGIN_MS);
   }
 
   receive(message: Inbox, from: Address): void {
     if (!this.#begun) this.#begin();
     if (!this.#log.receive(message, from)) this.#handle(message as Exclude<Inbox, StateLogWake>, from);
+    if (this.#draining) this.#log.write(0);
     this.#log.flush();
     this.#arm();
     if (this.#draining && this.#log.idle) this.#context.stop();
@@ -133,6 +156,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     this.#transactions = new Transactions(this.#init.transactionBudget);
     this.#guards = new ConnectionGuards(this.#context.now());
     this.#markers.reset();
+    this.#offsets.reset();
     this.#awaitingEndRecord.clear();
     const reason = fault('UNAVAILABLE', 'the transaction coordinator is reloading its state');
     for (const { message, from } of this.#waiting.splice(0)) this.#respond(message, from, { ok: false, fault: reason });
@@ -154,8 +178,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   loaded(): void {
     // This runs again after a backoff, so skip transactions whose markers are already written.
     for (const one of this.#transactions.ending)
-      if (this.#log.loaded && !this.#awaitingEndRecord.has(one)) this.#markers.begin(one);
-    for (const { message, from } of this.#queued.splice(0)) this.#serve(message, from);
+      if (this.#log.loaded && !this.#awaitingEndRecord.has(one)) this.#sendEnding(one);
+    for (const one of this.#transactions.all()) if (this.#log.loaded && !one.ending) this.#offsets.due(one);
+    for (const incoming of this.#queued.splice(0)) this.#serve(incoming);
   }
 
   // ---- inbox
@@ -163,7 +188,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   #handle(message: Exclude<Inbox, StateLogWake>, from: Address): void {
     switch (message.type) {
       case 'transact':
-        this.#admit(message, from);
+        this.#admit({ message, from });
         break;
       case 'resume':
         message.run();
@@ -176,7 +201,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
         this.#drain();
         break;
       case 'metadataChanged':
-        if (this.#log.refusal === null) this.#markers.tick();
+        if (this.#log.refusal === null) this.#resend();
         break;
       case 'down':
         break;
@@ -185,19 +210,20 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     }
   }
 
-  #admit(message: TransactionsRequest, from: Address): void {
+  #admit(incoming: Incoming): void {
+    const { message, from } = incoming;
     const servable = this.#log.loaded || this.#log.failure !== null;
     const refuse = (reason: Fault): void => this.#respond(message, from, { ok: false, fault: reason });
     if (this.#draining) refuse(fault('SHUTTING_DOWN', 'the node is stopping'));
-    else if (servable && !this.#log.overloaded) this.#serve(message, from);
-    else if (!servable && this.#queued.length < WAITING_MAX) this.#queued.push({ message, from });
+    else if (servable && !this.#log.overloaded) this.#serve(incoming);
+    else if (!servable && this.#queued.length < WAITING_MAX) this.#queued.push(incoming);
     else refuse(fault('OVERLOADED', 'too many transaction coordinator requests are pending'));
   }
 
-  #serve(message: TransactionsRequest, from: Address): void {
+  #serve(incoming: Incoming): void {
     const failure = this.#log.failure;
-    if (failure !== null) this.#respond(message, from, { ok: false, fault: failure });
-    else this.#dispatch({ message, from });
+    if (failure !== null) this.#respond(incoming.message, incoming.from, { ok: false, fault: failure });
+    else this.#dispatch(incoming);
   }
 
   #dispatch(incoming: Incoming): void {
@@ -222,6 +248,9 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       case 'inspect':
         this.#inspect(incoming, ask.transaction);
         break;
+      case 'awaitCommits':
+        this.#awaitCommits(incoming, ask);
+        break;
       case 'list':
         this.#reply(incoming, listOf(this.#transactions, this.#context.now()));
         break;
@@ -243,11 +272,57 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
    */
   #end(incoming: Incoming, ask: End): void {
     const decision = end(this.#transactions, ask, this.#world);
-    const replyOf = (writer: Writer): TransactionsReply => ({ call: 'end', ...writer });
+    const { checked } = incoming;
+    const replyOf = (writer: Writer): TransactionsReply => ({
+      call: 'end',
+      ...writer,
+      ...(checked && { ends: checked.ends }),
+    });
+    const decides = decision.kind === 'wait' && decision.records.length > 0;
     if (ask.protocol === 1 && this.#mayBeStale(incoming, ask, decision))
       this.#refuse(incoming, fault('OVERLOADED', STALE_CONNECTION));
+    else if (decides && ask.logged?.batches.length && checked?.fences !== this.#fences) this.#check(incoming, ask);
     else if (decision.kind !== 'done') this.#carryOut(incoming, decision, replyOf);
     else this.#respond(incoming.message, incoming.from, { ok: true, value: replyOf(decision.reply) });
+  }
+
+  /** The request is then decided from scratch, because its producer may have been fenced meanwhile. */
+  #check(incoming: Incoming, { transaction, logged }: End): void {
+    const [context, fences] = [this.#context as unknown as Context<never>, this.#fences];
+    checkBatches(context, this.#init.metadata, transaction, logged?.batches ?? [], (ends) => {
+      const refusal = ends.ok ? this.#log.refusal : ends.fault;
+      if (refusal !== null) this.#respond(incoming.message, incoming.from, { ok: false, fault: refusal });
+      else if (ends.ok) this.#admit({ ...incoming, checked: { ends: ends.value, fences } });
+    });
+  }
+
+  /** Without `isFinal` it does not wait for the log, which a backup's cut may be holding. */
+  #awaitCommits(incoming: Incoming, ask: AwaitCommits): void {
+    const wait = (): void => {
+      const tests = [...this.#testsFor(ask)];
+      const isOver = (): boolean => tests.every((test) => test());
+      if (isOver()) this.#awaited(incoming);
+      else this.#wait({ ...incoming, isOver }, 'ended');
+    };
+    if (!ask.isFinal) return void wait();
+    this.#fences++;
+    this.#log.whenConfirmed((refused) => (refused === null ? wait() : this.#refuse(incoming, refused)));
+  }
+
+  *#testsFor({ logs, group }: AwaitCommits): Generator<() => boolean> {
+    for (const one of new Set([...this.#transactions.ending, ...this.#offsets.debtors])) {
+      const { effects, owed } = one;
+      if (group !== undefined) {
+        if (owed?.group === group) yield this.#offsets.awaiting(one);
+      } else if (this.#markers.isSending(one) && effects?.batches.some(([log]) => logs?.includes(log) ?? true))
+        yield () => one.effects !== effects;
+    }
+  }
+
+  #awaited(incoming: Incoming): void {
+    const { message, from } = incoming;
+    if ('isFinal' in message.ask) this.#reply(incoming, AWAITED);
+    else this.#respond(message, from, { ok: true, value: AWAITED });
   }
 
   /** In protocol 1, a request on an older connection may belong to a finished transaction. */
@@ -264,29 +339,36 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
         this.#refuse(incoming, refusal);
         return;
       }
-      for (const record of decision.records) this.#propose(record);
+      this.#propose(decision.records);
       if (decision.kind === 'done') this.#reply(incoming, replyOf(decision.reply));
       else this.#wait(incoming, decision.until);
     }
   }
 
-  #propose(record: TransactionRecord): void {
-    const used = record.type === 'opened' ? record.producer : record.type === 'ending' ? record.next : -1;
-    if (used === this.#unusedProducerIds[0]) this.#unusedProducerIds.shift();
-    this.#log.propose(record);
-    if (record.type !== 'ending') return;
-    const one = this.#transactions.get(record.transaction);
-    this.#log.whenCommitted((refused) => {
-      if (refused === null && one !== undefined) this.#markers.begin(one);
-    });
+  #propose(records: readonly TransactionRecord[]): void {
+    for (const record of records) {
+      const used = record.type === 'opened' ? record.producer : record.type === 'ending' ? record.next : -1;
+      if (used === this.#unusedProducerIds[0]) this.#unusedProducerIds.shift();
+      this.#log.propose(record);
+    }
+    for (const { type, transaction } of records) {
+      const one = this.#transactions.get(transaction) as Transaction;
+      if (type === 'ending') this.#log.whenCommitted((refused) => refused === null && this.#sendEnding(one));
+    }
   }
 
-  #wait({ message, from }: Incoming, until: Waiting['until']): void {
+  #sendEnding(one: Transaction): void {
+    this.#markers.begin(one, (sender) => endingOf(one, sender));
+  }
+
+  #wait(incoming: Incoming, until: Waiting['until']): void {
     if (this.#waiting.length >= WAITING_MAX) {
-      this.#refuse({ message, from }, fault('OVERLOADED', 'too many requests are waiting for transactions to end'));
+      this.#refuse(incoming, fault('OVERLOADED', 'too many requests are waiting for transactions to end'));
       return;
     }
-    this.#waiting.push({ message, from, until, deadline: this.#context.monotonic() + WAIT_MS_MAX });
+    const deadline = this.#context.monotonic() + WAIT_MS_MAX;
+    this.#waiting.push({ ...incoming, until, deadline });
+    if (incoming.message.ask.call !== 'end') this.#offsets.send();
     if (until === 'producer') this.#requestProducerId();
   }
 
@@ -303,10 +385,12 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
 
   /** Re-evaluates the matching requests in arrival order. */
   #decideAgain(which: (waiting: Waiting) => boolean): void {
-    const again = this.#waiting.filter(which);
-    if (again.length === 0) return;
-    this.#waiting = this.#waiting.filter((waiting) => !which(waiting));
-    for (const { message, from } of again) this.#serve(message, from);
+    const again = new Set(this.#waiting.filter(which));
+    if (again.size === 0) return;
+    this.#waiting = this.#waiting.filter((waiting) => !again.has(waiting));
+    for (const one of again)
+      if (one.isOver === undefined) this.#serve(one);
+      else this.#awaited(one);
   }
 
   // ---- completion and timers
@@ -319,10 +403,23 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       return;
     }
     this.#markers.forget(one);
-    this.#log.propose({ transaction: one.id, at: this.#context.now(), type: 'ended' });
+    this.#offsets.due(one);
+    this.#finish({ transaction: one.id, at: this.#context.now(), type: 'ended' });
+  }
+
+  /** Notes that something is written elsewhere. If the record is lost, that is only written again, so nothing waits for it. */
+  #finish(record: TransactionRecord): void {
+    this.#log.defer(record);
+    this.#writesAt = this.#context.monotonic() + QUIET_MS;
     this.#decideAgain(
-      ({ until, message: { ask } }) => until === 'ended' && 'transaction' in ask && ask.transaction === one.id,
+      ({ until, isOver, message: { ask } }) =>
+        isOver?.() ?? (until === 'ended' && 'transaction' in ask && ask.transaction === record.transaction),
     );
+  }
+
+  #resend(): void {
+    this.#markers.tick();
+    this.#offsets.tick();
   }
 
   #tick(): void {
@@ -337,8 +434,13 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       this.#refuse(one, reason);
     }
     if (this.#waiting.some(({ until }) => until === 'producer')) this.#requestProducerId();
+    if (now >= this.#writesAt) {
+      this.#writesAt = Number.POSITIVE_INFINITY;
+      this.#log.write(0);
+    }
     if (this.#log.refusal !== null) return;
-    this.#markers.tick();
+    this.#resend();
+    this.#eraseHistory(now);
     for (const one of [...this.#awaitingEndRecord]) {
       this.#awaitingEndRecord.delete(one);
       this.#markersWritten(one);
@@ -347,23 +449,34 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
     const timedOut = overdue(this.#transactions, time.now(), (timeoutMs) => time.expiryTime(timeoutMs));
     for (const record of takeNext(timedOut, ENDED_PER_TICK)) {
       this.#context.log.info({ transaction: record.transaction }, 'transaction aborted: timeout exceeded');
-      this.#propose(record);
+      this.#propose([record]);
     }
     if (now < this.#expiryAt) return;
     const idle = takeNext(
       expired(this.#transactions, time.expiryTime(this.#init.transactionalIdMs), this.#init.transactionalIdMs),
       ENDED_PER_TICK,
     );
-    for (const record of idle) this.#propose(record);
+    this.#propose(idle);
     if (idle.length < ENDED_PER_TICK) this.#expiryAt = now + EXPIRY_TICK_MS;
     else this.#wakeAfter(TICK_MS);
+  }
+
+  /** The log has copies of the records of logged commits, until a snapshot replaces them. */
+  #eraseHistory(now: number): void {
+    const withinMs = this.#init.metadata.eraseWithinMs();
+    if (withinMs === undefined || now < this.#erasureAt) return;
+    this.#erasureAt = now + ROUND_MS_MIN - TIMEOUT_TICK_MS;
+    this.#log.eraseWithin(withinMs);
   }
 
   /** Schedules the single timer for the most urgent check. */
   #arm(): void {
     const { ending, ongoing, size } = this.#transactions;
-    if (ending.size > 0 || this.#waiting.length > 0) this.#wakeAfter(TICK_MS);
+    const isBusy = ending.size + this.#waiting.length > 0 || this.#offsets.isBusy;
+    if (isBusy) this.#wakeAfter(TICK_MS);
+    else if (Number.isFinite(this.#writesAt)) this.#wakeAfter(this.#writesAt - this.#context.monotonic());
     else if (ongoing.size > 0) this.#wakeAfter(TIMEOUT_TICK_MS);
+    else if (size > 0 && this.#init.metadata.eraseWithinMs() !== undefined) this.#wakeAfter(ROUND_MS_MIN);
     else if (size > 0) this.#wakeAfter(EXPIRY_TICK_MS);
   }
 
@@ -378,6 +491,7 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
   /** Rejects waiting requests. Unfinished markers are resent after the next start. */
   #drain(): void {
     this.#draining = true;
+    this.#offsets.send();
     const reason = fault('SHUTTING_DOWN', 'the node is stopping');
     for (const { message, from } of [...this.#queued.splice(0), ...this.#waiting.splice(0)])
       this.#respond(message, from, { ok: false, fault: reason });

@@ -23,7 +23,7 @@ import { isInternal, type Topic } from '../model/topics/topic.ts';
 import type { BackedUpLog, Manifest } from './manifest.ts';
 import { isGroupLog, isQueueLog, isSchedulerLog } from './state-logs.ts';
 import type { Target } from './target.ts';
-import { bytesOf, committingProducers } from './topic-copy.ts';
+import { bytesOf, type UnfinishedCommits, unfinishedCommits } from './topic-copy.ts';
 import { documentsIn, readMetadata, readState, topicsOf } from './verify.ts';
 
 export interface Position {
@@ -82,9 +82,9 @@ export class Contents {
   static async read(target: Target, manifest: Manifest): Promise<Contents> {
     const metadata = await readMetadata(target, manifest);
     const contents = new Contents(manifest, metadata);
-    const committing = await committingProducers(target, manifest);
+    const commits = await unfinishedCommits(target, manifest);
     for (const log of manifest.logs) {
-      if (isGroupLog(log.log)) contents.#addGroups(await readState(target, log), committing);
+      if (isGroupLog(log.log)) contents.#addGroups(await readState(target, log), commits);
       else if (isQueueLog(log.log)) contents.#addQueues(await readState(target, log));
       else if (isSchedulerLog(log.log)) contents.#addSchedule(await readState(target, log));
     }
@@ -129,11 +129,13 @@ export class Contents {
   }
 
   /** The offsets of a transaction count exactly if its records do. */
-  #addGroups(records: readonly unknown[], committing: ReadonlySet<number>): void {
+  #addGroups(records: readonly unknown[], { committing, owed }: UnfinishedCommits): void {
     const groups = new Groups();
     for (const record of records.map(decodeGroupRecord)) if (record !== null) groups.apply(record);
     for (const group of [...groups.all()]) {
       for (const producer of committing) groups.apply({ group: group.name, type: 'settled', producer, commit: true });
+      for (const [topic, index, offset] of owed.flatMap((one) => (one.group === group.name ? one.offsets : [])))
+        groups.apply({ group: group.name, type: 'offsets', offsets: [[topic, index, offset, '', -1, 0]] });
       const topics = new Map<TopicId, Map<number, Position>>();
       for (const [key, { offset, metadata }] of group.offsets)
         if (offset >= 0)

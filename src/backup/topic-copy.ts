@@ -6,7 +6,7 @@
 import { crc32c } from '../client/checksum.ts';
 import { CallboardError } from '../client/index.ts';
 import { toCopyable } from '../core/mirror/batches.ts';
-import type { TransactionRecord } from '../core/transaction/record.ts';
+import type { GroupOffsets, TransactionRecord } from '../core/transaction/record.ts';
 import { Transactions } from '../core/transaction/transactions.ts';
 import type { PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
@@ -57,7 +57,7 @@ export class TopicCopy {
   async verify(logs: readonly BackedUpLog[]): Promise<void> {
     const run = this.#run;
     run.progress.begin(`verifying ${this.#manifest.id}`, bytesOf(logs));
-    const committing = await committingProducers(this.#target, this.#manifest);
+    const { committing } = await unfinishedCommits(this.#target, this.#manifest);
     await inParallel(logs, run.signal, async (log) => {
       const { aborted, largest } = await scan(this.#target, log, committing, run);
       this.#aborted.set(log.log, aborted);
@@ -99,13 +99,21 @@ function explainUnknownAction(error: unknown): never {
 
 export const bytesOf = (logs: readonly BackedUpLog[]): number => sizeOf(logs.flatMap(({ pieces }) => pieces));
 
-/** The producers whose commit was decided at the cut, while some of its markers were still to be written. */
-export async function committingProducers(target: Target, { logs }: Manifest): Promise<Set<number>> {
+export interface UnfinishedCommits {
+  /** The producers whose commit was decided at the cut, while some of its markers were still to be written. */
+  readonly committing: ReadonlySet<number>;
+  /** The offsets of logged commits that had not reached their groups. The cut has the batches of those commits. */
+  readonly owed: readonly GroupOffsets[];
+}
+
+export async function unfinishedCommits(target: Target, { logs }: Manifest): Promise<UnfinishedCommits> {
   const transactions = new Transactions();
   for (const log of logs)
     if (isTransactionLog(log.log))
       for (const record of await readState(target, log)) transactions.apply(record as TransactionRecord);
-  return new Set([...transactions.all()].flatMap(({ state, producer }) => (state === 'committing' ? producer : [])));
+  const all = [...transactions.all()];
+  const committing = new Set(all.flatMap(({ state, producer }) => (state === 'committing' ? producer : [])));
+  return { committing, owed: all.flatMap(({ owed }) => owed ?? []) };
 }
 
 /** Reads a whole log, and finds its largest batch and the transactions that were aborted or undecided. */

@@ -159,7 +159,7 @@ export class LeaderRequests implements AppendQuorum {
       else if (
         leader.lacksSpace &&
         message.type !== 'mark' &&
-        !(message.type === 'append' && servesConsumers(message.bytes))
+        !(message.type === 'append' && (message.isDecided || servesConsumers(message.bytes)))
       )
         this.#handler.refuse(message, from, this.#shard.space.refusal ?? REPLICAS_FULL);
       else this.#handler.serve(message, from);

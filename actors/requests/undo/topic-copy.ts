@@ -24,6 +24,7 @@ import { type Task, wait } from '../../messaging/task.ts';
 import type { Measured } from '../dependents/survey.ts';
 import { lengthOf } from '../dependents/survey.ts';
 import { allOk, askPartition, pause, type RequestContext, together } from '../request-context.ts';
+import { awaitCommits } from '../transactions.ts';
 
 const READ_BYTES = 512 * KIB;
 const BATCH_BYTES = 256 * KIB;
@@ -79,6 +80,21 @@ function* settled(context: RequestContext, log: PartitionId, frozenVersion?: num
     if (!state.fault.retryable || context.monotonic() > deadline) return state;
     yield* pause(context, SETTLE_POLL_MS);
   }
+}
+
+/** A logged commit that the partitions have accepted before the freeze still writes to them. */
+function* awaitLastCommits(
+  context: RequestContext,
+  { partitions: logs }: Topic,
+  frozenVersion: number,
+): Task<Result<unknown>> {
+  const frozen = yield* atMost(
+    REQUESTS_AT_ONCE,
+    logs.map((log) => settled(context, log, frozenVersion)),
+  );
+  if (!frozen.ok) return frozen;
+  const fault = yield* awaitCommits(context, { logs, isFinal: true }, context.monotonic() + SETTLE_MS_MAX);
+  return fault === null ? frozen : { ok: false, fault };
 }
 
 interface Page {
@@ -206,9 +222,12 @@ export class TopicCopy {
   }
 
   /** Copies what the newer topic has now, or with `frozenVersion` all that it will ever have. */
-  run(frozenVersion: number | undefined, onProgress: OnProgress): Task<Result<unknown>> {
+  *run(frozenVersion: number | undefined, onProgress: OnProgress): Task<Result<unknown>> {
+    const last =
+      frozenVersion === undefined ? ok(null) : yield* awaitLastCommits(this.#context, this.#from, frozenVersion);
+    if (!last.ok) return last;
     const width = isOrdered(this.#to.settings) ? 1 : Math.ceil(SOURCES_AT_ONCE / this.#spread);
-    return atMost(
+    return yield* atMost(
       width,
       this.#from.partitions.map((log, index) => this.#copyPartition(log, index, frozenVersion, onProgress)),
     );

@@ -75,9 +75,9 @@ export class FreeSpace {
   }
 
   /** Whether a batch may be appended to a log of client payloads. If it needs the remaining space, it takes its part. */
-  admit(batch: Uint8Array): Fault | null {
+  admit(batch: Uint8Array, isDecided = false): Fault | null {
     if (this.#refusal === null || isControl(batch)) return null;
-    return servesConsumers(batch) && this.take(batch.length) ? null : this.#refusal;
+    return (isDecided || servesConsumers(batch)) && this.take(batch.length) ? null : this.#refusal;
   }
 
   /** Whether the controller has recorded the node's disk as full. */

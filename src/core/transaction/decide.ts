@@ -6,6 +6,9 @@
  * transaction. Protocol 2 (KIP-890) also bumps it at the end of each transaction, which fences delayed requests. In
  * protocol 1 the epoch stays, so a partition verifies that it is part of the transaction before accepting its first
  * batch (see {@link join}).
+ *
+ * A plugin knows all parts of its commit at once, and can put them into the decision itself: a logged commit. See
+ * docs/contributing/coordinators.md.
  */
 
 import type { Allowance } from '../../model/access/access.ts';
@@ -17,8 +20,8 @@ import {
   TRANSACTIONAL_ID_CHARS_MAX,
   TRANSACTIONS_PER_COORDINATOR_MAX,
 } from '../../model/limits.ts';
-import type { PackedPartition, TransactionRecord } from './record.ts';
-import { EPOCH_LAST, NONE, participantBytes, type Transaction } from './transaction.ts';
+import type { Effects, GroupOffsets, PackedOffset, PackedPartition, TransactionRecord } from './record.ts';
+import { EPOCH_LAST, effectsBytes, NONE, participantBytes, type Transaction } from './transaction.ts';
 import { bytesOf, type Transactions } from './transactions.ts';
 
 export type Decision<Reply> =
@@ -50,6 +53,7 @@ const NEEDS_PRODUCER = { kind: 'wait', records: NO_RECORDS, until: 'producer' } 
 const WAITS_FOR_END = { kind: 'wait', records: NO_RECORDS, until: 'ended' } as const;
 
 type Refused = Extract<Decision<never>, { readonly kind: 'refused' }>;
+type Waiting = Extract<Decision<never>, { readonly kind: 'wait' }>;
 type Code = Parameters<typeof failed>[0];
 const refuse = (code: Code, message: string): Refused => ({ kind: 'refused', fault: failed(code, message).fault });
 const fenced = (id: string, epoch: number): Refused =>
@@ -121,7 +125,8 @@ function reopen(txn: Transaction, request: Open, world: World): Decision<Writer>
   const recovering = before.producer !== NONE;
   if (recovering && before.producer !== txn.producer && !isRetryAfterNewId(txn, before))
     return fenced(txn.id, before.epoch);
-  if (txn.ending) return WAITS_FOR_END;
+  // The new producer is about to read the group's offsets.
+  if (txn.ending || txn.owed !== undefined) return WAITS_FOR_END;
   if (txn.state === 'ongoing') {
     if (recovering && before.epoch !== txn.epoch) return fenced(txn.id, before.epoch);
     // Abort the open transaction. A recovering producer may retry with its epoch; a replaced instance is fenced.
@@ -219,6 +224,8 @@ export interface End extends Writer {
   readonly commit: boolean;
   /** Protocol 2 bumps the epoch at the end of every transaction (KIP-890). */
   readonly protocol: 1 | 2;
+  /** Makes a commit of protocol 2 a logged one, which needs no open transaction. */
+  readonly logged?: Effects & GroupOffsets;
 }
 
 /**
@@ -232,6 +239,8 @@ export function end(all: Transactions, request: End, world: World): Decision<Wri
   const isRetry = request.protocol === 2 && (isBefore(txn, request) || isRetryAfterNewId(txn, request));
   if (!isRetry && request.producer !== txn.producer) return unmapped(txn.id);
   const isPresent = request.epoch === txn.epoch && request.producer === txn.producer;
+  if (request.logged !== undefined && isPresent && !txn.ending)
+    return logCommit(all, txn, request, request.logged, world);
   switch (txn.state) {
     case 'ongoing':
       return isPresent ? decided(txn, request, world) : fenced(txn.id, request.epoch);
@@ -250,6 +259,26 @@ export function end(all: Transactions, request: End, world: World): Decision<Wri
       if (isRetryAfterNewId(txn, request) && !request.commit) return done(txn);
       return isPresent ? nothingToEnd(txn, request, world) : fenced(txn.id, request.epoch);
   }
+}
+
+function logCommit(
+  all: Transactions,
+  txn: Transaction,
+  request: End,
+  logged: Effects & GroupOffsets,
+  world: World,
+): Decision<Writer> {
+  const { group, offsets, ...effects } = logged;
+  // One commit can always finish.
+  if (all.ending.size > 0 && !all.charge.mayGrow(effectsBytes(effects)))
+    return { kind: 'refused', fault: all.budget.refusal('CONCURRENT_TRANSACTIONS', 'more commits') };
+  const decision = decided(txn, request, world, effects);
+  if (decision.until === 'producer') return decision;
+  const isReplaced = ([topic, index]: PackedOffset): boolean =>
+    offsets.some((one) => one[0] === topic && one[1] === index);
+  const earlier = txn.owed?.offsets.filter((one) => !isReplaced(one)) ?? [];
+  const owed = { transaction: txn.id, at: world.now, type: 'owed', group, offsets: [...earlier, ...offsets] } as const;
+  return { ...decision, records: [...decision.records, owed] };
 }
 
 const isBefore = (txn: Transaction, { producer, epoch }: Writer): boolean =>
@@ -277,9 +306,9 @@ function nothingToEnd(txn: Transaction, request: End, world: World): Decision<Wr
   return refuse('INVALID_TRANSACTION_STATE', `${txn.id} has no transaction`);
 }
 
-function decided(txn: Transaction, { commit, protocol }: End, { now: at, fresh }: World): Decision<Writer> {
+function decided(txn: Transaction, { commit, protocol }: End, { now: at, fresh }: World, effects?: Effects): Waiting {
   const { id: transaction, lastEpoch } = txn;
-  const ending = { transaction, at, type: 'ending', commit } as const;
+  const ending = { transaction, at, type: 'ending', commit, ...(effects && { effects }) } as const;
   if (protocol === 1) return { ...WAITS_FOR_END, records: [{ ...ending, epoch: txn.epoch, lastEpoch, next: NONE }] };
   const usedUp = txn.epoch >= EPOCH_LAST;
   if (usedUp && fresh === null) return NEEDS_PRODUCER;
@@ -302,6 +331,5 @@ export function* overdue(
 
 export function* expired(all: Transactions, now: number, idMs: number): Generator<TransactionRecord> {
   for (const txn of [...all.all()])
-    if (txn.state !== 'ongoing' && !txn.ending && now - txn.usedAt >= idMs)
-      yield { transaction: txn.id, at: now, type: 'expired' };
+    if (txn.isIdle && now - txn.usedAt >= idMs) yield { transaction: txn.id, at: now, type: 'expired' };
 }

@@ -3,8 +3,23 @@
  * needs neither validation nor a clock.
  */
 
+import type { DirectReply } from '../../model/replies.ts';
+
 /** A partition's internal id, its topic id and its index in the topic. */
 export type PackedPartition = readonly [partition: number, topic: number, index: number];
+export type PackedOffset = readonly [topic: number, index: number, offset: number];
+
+/** What the coordinator writes and sends for a logged commit, once its decision is durable. */
+export interface Effects {
+  /** At most one batch for each partition. It is not transactional, and its producer id, epoch and sequence make a repeat harmless. */
+  readonly batches: readonly (readonly [partition: number, bytes: Uint8Array])[];
+  readonly replies: readonly DirectReply[];
+}
+
+export interface GroupOffsets {
+  readonly group: string;
+  readonly offsets: readonly PackedOffset[];
+}
 
 /** `at` is the decision time in Unix ms. An absent producer id or epoch is -1. */
 export type TransactionRecord = { readonly transaction: string; readonly at: number } & (
@@ -28,7 +43,10 @@ export type TransactionRecord = { readonly transaction: string; readonly at: num
       readonly lastEpoch: number;
       /** The replacement producer id, if the current one has exhausted its epochs. */
       readonly next: number;
+      readonly effects?: Effects;
     }
+  /** The offsets of logged commits that their group does not have yet. It replaces the previous such record. */
+  | ({ readonly type: 'owed' } & GroupOffsets)
   /** All markers are written. */
   | { readonly type: 'ended' }
   /** Removes a transactional id that has been idle for too long, or that makes room for a new one. */
@@ -39,6 +57,7 @@ const TYPES: readonly string[] = [
   'opened',
   'joined',
   'ending',
+  'owed',
   'ended',
   'expired',
 ] satisfies TransactionRecord['type'][];

@@ -1,6 +1,7 @@
 /** The state of one transactional id: its producer and its current transaction. Changes only through `apply`. */
 import { assert, unreachable } from '../../base/assert.ts';
-import type { PackedPartition, TransactionRecord } from './record.ts';
+import { contentBytes } from '../../model/message.ts';
+import type { Effects, GroupOffsets, PackedPartition, TransactionRecord } from './record.ts';
 
 /** In `committing` and `aborting`, the outcome is decided but markers are outstanding. */
 export type TransactionState = 'empty' | 'ongoing' | 'committing' | 'aborting' | 'committed' | 'aborted';
@@ -21,6 +22,10 @@ const PARTICIPANT_BYTES = 400;
 export const participantBytes = (places: number, groups: readonly string[]): number =>
   groups.reduce((sum, { length }) => sum + PARTICIPANT_BYTES + 2 * length, PARTICIPANT_BYTES * places);
 
+export const effectsBytes = ({ batches, replies }: Effects): number =>
+  batches.reduce((sum, [, { length }]) => sum + PARTICIPANT_BYTES + length, 0) +
+  replies.reduce((sum, reply) => sum + PARTICIPANT_BYTES + contentBytes({ ...reply, key: null }), 0);
+
 export class Transaction {
   readonly id: string;
   producer = NONE;
@@ -34,6 +39,10 @@ export class Transaction {
   startedAt = NONE;
   /** Time of the latest record, in Unix ms. */
   usedAt = NONE;
+  /** Set while a logged commit is ending. */
+  effects: Effects | undefined;
+  /** The offsets of its logged commits that the group does not have yet. */
+  owed: GroupOffsets | undefined;
   #next = NONE;
   #places = NO_PARTITIONS;
   #groups = NO_GROUPS;
@@ -52,7 +61,13 @@ export class Transaction {
 
   /** Estimated heap of the current transaction. */
   get openBytes(): number {
-    return this.startedAt === NONE ? 0 : OPEN_BYTES + participantBytes(this.#places.size, [...this.#groups]);
+    const joined = this.startedAt === NONE ? 0 : OPEN_BYTES + participantBytes(this.#places.size, [...this.#groups]);
+    return joined + (this.effects ? effectsBytes(this.effects) : 0);
+  }
+
+  /** It has nothing left to write, so it may expire. */
+  get isIdle(): boolean {
+    return this.state !== 'ongoing' && !this.ending && this.owed === undefined;
   }
 
   /** The outcome is decided but markers are outstanding. */
@@ -92,12 +107,16 @@ export class Transaction {
         this.epoch = record.epoch;
         this.lastEpoch = record.lastEpoch;
         this.#next = record.next;
+        this.effects = record.effects;
+        break;
+      case 'owed':
+        this.owed = record.offsets.length > 0 ? { group: record.group, offsets: record.offsets } : undefined;
         break;
       case 'ended':
         this.#end();
         break;
       case 'expired':
-        assert(this.state !== 'ongoing' && !this.ending, `transaction ${this.id} is in use`);
+        assert(this.isIdle, `transaction ${this.id} is in use`);
         break;
       default:
         unreachable(record);
@@ -110,6 +129,7 @@ export class Transaction {
     this.startedAt = NONE;
     this.#places = NO_PARTITIONS;
     this.#groups = NO_GROUPS;
+    this.effects = undefined;
     if (this.#next === NONE) return;
     this.lastProducer = this.producer;
     this.producer = this.#next;
@@ -121,12 +141,23 @@ export class Transaction {
   *snapshot(): Generator<TransactionRecord> {
     const { id: transaction, producer, epoch, lastProducer, lastEpoch, timeoutMs, usedAt } = this;
     yield { transaction, type: 'opened', at: usedAt, producer, epoch, lastProducer, lastEpoch, timeoutMs };
+    if (this.owed) yield { transaction, type: 'owed', at: usedAt, ...this.owed };
     if (this.state === 'empty') return;
     const places = [...this.#places.values()];
     if (this.startedAt !== NONE)
       yield { transaction, type: 'joined', at: this.startedAt, places, groups: [...this.#groups] };
     if (this.state === 'ongoing') return;
-    yield { transaction, type: 'ending', at: usedAt, commit: this.commit, epoch, lastEpoch, next: this.#next };
+    const { commit, effects } = this;
+    yield {
+      transaction,
+      type: 'ending',
+      at: usedAt,
+      commit,
+      epoch,
+      lastEpoch,
+      next: this.#next,
+      ...(effects && { effects }),
+    };
     if (!this.ending) yield { transaction, type: 'ended', at: usedAt };
   }
 }

@@ -54,7 +54,7 @@ export class Transactions {
   longestIdle(user: string | undefined, except: readonly Transaction[]): Transaction | undefined {
     let oldest: Transaction | undefined;
     for (const one of this.#transactions.values()) {
-      if ((oldest !== undefined && one.usedAt >= oldest.usedAt) || one.state === 'ongoing' || one.ending) continue;
+      if ((oldest !== undefined && one.usedAt >= oldest.usedAt) || !one.isIdle) continue;
       if (!except.includes(one) && (user === undefined || this.creators.of(one.id)?.user === user)) oldest = one;
     }
     return oldest;

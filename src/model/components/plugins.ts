@@ -167,6 +167,9 @@ export const matchesTopic = (patterns: readonly string[], topic: string): boolea
 /** Where earlier releases record the topic patterns of each plugin that consumes, by its group. */
 export const PLUGIN_CONSUMERS = 'plugin-start/consumers';
 
+/** The transactional id under which a plugin commits its work on one partition. */
+export const taskIdOf = (group: string, topic: string, partition: number): string => `${group}/${topic}/${partition}`;
+
 export const pluginOfGroup = (group: string): string => group.slice('plugin.'.length);
 
 /** The plugin whose handler gets the records of this topic as if they came from another. */

@@ -1,4 +1,6 @@
 /** The calls for groups with server-side assignment (modelled on KIP-848), committed offsets and group administration. */
+
+import type { GroupOffsets } from '../../core/transaction/record.ts';
 import { COMPONENT_KINDS, type ComponentKind } from '../../model/components/components.ts';
 import type {
   GroupState,
@@ -76,6 +78,11 @@ export interface SettleOffsetsRequest {
   readonly producer: number;
   readonly epoch: number;
   readonly commit: boolean;
+}
+
+/** Sent only by the transaction coordinator, with the offsets of logged commits. */
+export interface StoreOffsetsRequest extends GroupOffsets {
+  readonly call: 'storeOffsets';
 }
 
 export const groupLimitFields = { paused: flag, messagesPerSecondMax: offsetOrNone, bytesPerSecondMax: offsetOrNone };

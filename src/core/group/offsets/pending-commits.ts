@@ -4,10 +4,14 @@
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
 import type { KafkaCommit } from '../../../model/groups/group.ts';
+import { id } from '../../../model/ids.ts';
+import type { GroupOffsets } from '../../transaction/record.ts';
+import { entryOf } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
+import { partitionKey } from '../partition-sets.ts';
 import type { GroupRecord } from '../record.ts';
 import { commitKafkaOffsets, type Moment } from './kafka-commits.ts';
-import type { CommitDecision } from './offsets.ts';
+import { type CommitDecision, offsetsRecord } from './offsets.ts';
 
 export interface TransactionalCommit extends KafkaCommit {
   readonly producer: number;
@@ -26,6 +30,20 @@ export function commitInTransaction(
   const { record, parts } = decision.value;
   if (record?.type !== 'offsets') return decision;
   return ok({ record: { group, type: 'pending', producer, epoch, offsets: record.offsets }, parts });
+}
+
+/** A logged commit has taken effect, so nothing refuses its offsets. Only those of a topic that is gone are left out. */
+export function storeOffsets(
+  groups: Groups,
+  topics: Topics,
+  { group: name, offsets }: GroupOffsets,
+  at: number,
+): GroupRecord | null {
+  const group = groups.get(name);
+  const entries = offsets
+    .filter(([topic, index]) => topics.byId(id(topic)) !== undefined || group?.offsets.has(partitionKey(topic, index)))
+    .map(([topic, index, offset]) => entryOf(topic, index, { offset: id(offset), metadata: '', leaderEpoch: -1 }, at));
+  return offsetsRecord(name, entries, group?.pending.overtaking('all'));
 }
 
 interface Settlement {

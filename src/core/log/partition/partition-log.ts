@@ -6,7 +6,7 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Crc32c } from '../../../base/crc.ts';
-import { type Fault, failed } from '../../../model/faults.ts';
+import { type Fault, failed, fault } from '../../../model/faults.ts';
 import { type Epoch, FIRST_USER_PARTITION, type Offset, type PartitionId } from '../../../model/ids.ts';
 import { BATCH_BYTES_MAX, BLOCK_BYTES, KIB, MIB } from '../../../model/limits.ts';
 import { epochsBefore, NO_EPOCHS, withBatch } from '../../../model/topics/epoch-history.ts';
@@ -195,17 +195,17 @@ export class PartitionLog {
 
   // ---- append
 
+  checkSize(bytes: number): Fault | null {
+    if (bytes > this.settings.batchBytesMax)
+      return fault('BATCH_TOO_LARGE', `batch has ${bytes} bytes, ${this.settings.batchBytesMax} are allowed`);
+    const { batchBytesLimit = BATCH_BYTES_MAX } = this.tools;
+    if (bytes <= batchBytesLimit) return null;
+    return fault('BATCH_TOO_LARGE', `batch has ${bytes} bytes; the node's memory setting allows ${batchBytesLimit}`);
+  }
+
   /** Assigns offsets to a validated batch and copies it to the end of the log. */
   append(batch: Uint8Array, now: number): Appended {
-    if (batch.length > this.settings.batchBytesMax)
-      return failed('BATCH_TOO_LARGE', `batch has ${batch.length} bytes, ${this.settings.batchBytesMax} are allowed`);
-    const { batchBytesLimit = BATCH_BYTES_MAX } = this.tools;
-    if (batch.length > batchBytesLimit)
-      return failed(
-        'BATCH_TOO_LARGE',
-        `batch has ${batch.length} bytes; the node's memory setting allows ${batchBytesLimit}`,
-      );
-    const exceeded = this.inMemory ? this.#checkShare(batch, now) : null;
+    const exceeded = this.checkSize(batch.length) ?? (this.inMemory ? this.#checkShare(batch, now) : null);
     return exceeded === null ? this.appendInEpoch(batch, this.epoch, now) : { ok: false, fault: exceeded };
   }
 
