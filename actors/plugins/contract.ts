@@ -8,6 +8,7 @@ import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ActorStatus } from '../../src/requests/calls/cluster.ts';
+import type { TransactionsCall } from '../transactions/contract.ts';
 
 /** How long single messages wait for a busy interceptor. The plugin's own deadline ends the wait for one that is stuck. */
 export const INTERCEPT_MS_MAX = 600_000;
@@ -169,7 +170,11 @@ export type PluginGatewayRequest =
       | { readonly type: 'leads'; readonly partition: PartitionId }
       /** → `LedPartition[]` */
       | ({ readonly type: 'ledPartitions' } & PartitionSelection)
-      /** → whether the offset became readable within `waitMs`. */
+      /** Passes the call to its transaction coordinator → `TransactionsReply`. */
+      | { readonly type: 'transact'; readonly ask: Extract<TransactionsCall, { readonly call: 'open' | 'end' }> }
+      /** → whether the nodes and their folders are ready for logged commits. */
+      | { readonly type: 'mayLogCommits' }
+      /** → whether the offset became readable within `waitMs`, or at once the committed records, if they are few. */
       | {
           readonly type: 'awaitOffset';
           readonly partition: PartitionId;

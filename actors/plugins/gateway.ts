@@ -6,16 +6,19 @@
 import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/actor.ts';
 import type { Refused } from '../../runtime/ask.ts';
 import { unreachable } from '../../src/base/assert.ts';
+import { transactionsOf } from '../../src/core/transaction/hash.ts';
 import type { Sample } from '../../src/model/activity/metrics.ts';
 import { appOfTopic } from '../../src/model/budgets/app.ts';
 import { USER_MARK } from '../../src/model/budgets/quota.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
-import { MIB } from '../../src/model/limits.ts';
+import { KIB, MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';
-import { type PartitionRequest, partitionAddress } from '../partition/contract.ts';
+import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import { type TransactionsRequest, type TransactionsResponse, transactionsAddress } from '../transactions/contract.ts';
+import { mayLogCommits } from './commit-format.ts';
 import type {
   AppCharge,
   Caller,
@@ -29,15 +32,27 @@ import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
 type Ready = { readonly type: 'ready'; readonly request: number };
+type Records = Extract<PartitionResponse, { readonly type: 'records' }>;
 type Inbox = PluginGatewayRequest | TopicEventsMessage | Down | Refused | Continuation | Drain;
 
 const QUEUE_BYTES_MAX = 64 * MIB;
 const CALL_OVERHEAD_BYTES = 1_024;
+/** Records up to this size come with the notice of their arrival. All of a plugin's partitions may hold that much at once. */
+const FEW_BYTES = 4 * KIB;
+const TRANSACT_MS_MAX = 25_000;
 const NO_BYTES = new Uint8Array(0);
 
 type GatewayInit = WithMetadata & {
   readonly requests: { readonly facts: { readonly cluster: string }; readonly plugins?: ShardPlugins | undefined };
 };
+
+/** A copy of the records, if they are all that the partition has. */
+function ifFew({ arenaRef, ...read }: Records): Records | undefined {
+  const isFew = read.bytes.length <= FEW_BYTES && read.next >= read.stable;
+  const copy = isFew ? { ...read, bytes: new Uint8Array(read.bytes) } : undefined;
+  arenaRef?.release();
+  return copy;
+}
 
 class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
@@ -156,6 +171,12 @@ class PluginGateway implements Actor<Inbox> {
       case 'ledPartitions':
         this.#respond(caller, ok(this.#topics?.ledPartitions(message) ?? []));
         break;
+      case 'transact':
+        this.#transact(message.ask, caller);
+        break;
+      case 'mayLogCommits':
+        mayLogCommits(this.#context, metadata, (may) => this.#respond(caller, ok(may)));
+        break;
       case 'awaitOffset':
         this.#awaitOffset(message, caller);
         break;
@@ -182,21 +203,37 @@ class PluginGateway implements Actor<Inbox> {
       );
   }
 
+  #transact(ask: Extract<Inbox, { type: 'transact' }>['ask'], caller: Caller): void {
+    this.#context.ask<TransactionsRequest, TransactionsResponse>(
+      leaderAddress(this.#metadata, transactionsOf(ask.transaction), transactionsAddress),
+      { type: 'transact', ask },
+      (response) =>
+        this.#respond(caller, 'result' in response ? response.result : { ok: false, fault: response.fault }),
+      this.#context.monotonic() + TRANSACT_MS_MAX,
+    );
+  }
+
   #awaitOffset(
     { partition, offset, uncommitted, waitMs }: Extract<Inbox, { type: 'awaitOffset' }>,
     caller: Caller,
   ): void {
     const leader = leaderAddress(this.#metadata, partition, partitionAddress);
     const deadline = this.#context.monotonic() + waitMs;
-    const answered = (response: Ready | Refused): void => {
+    const answered = (response: Ready | Records | Refused): void => {
       if (response.type === 'ready') this.#respond(caller, ok(true));
+      else if (response.type === 'records') this.#respond(caller, ok(ifFew(response) ?? true));
       else if (this.#context.monotonic() < deadline) this.#respond(caller, { ok: false, fault: response.fault });
       else {
         this.#context.tell<PartitionRequest>(leader, { type: 'unwatch', request: response.request });
         this.#respond(caller, ok(false));
       }
     };
-    this.#context.ask(leader, { type: 'watch', offset, uncommitted }, answered, deadline);
+    this.#context.ask(
+      leader,
+      { type: 'watch', offset, uncommitted, ...(!uncommitted && { bytesMax: FEW_BYTES }) },
+      answered,
+      deadline,
+    );
   }
 
   #respond({ from, request }: Caller, result: Result<unknown>): void {

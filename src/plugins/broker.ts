@@ -8,23 +8,20 @@ import { RETAINED_SCOPE, START_MQTT } from '../../actors/mqtt/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../../actors/plugins/contract.ts';
 import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
-import {
-  type TransactionsCall,
-  type TransactionsResponse,
-  transactionsAddress,
-} from '../../actors/transactions/contract.ts';
+import { repliesAddress, replyLogOf } from '../../actors/replies/contract.ts';
+import type { TransactionsCall, TransactionsReply } from '../../actors/transactions/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Refused } from '../../runtime/ask.ts';
 import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../client/errors.ts';
 import { coordinatorOf } from '../core/group/hash.ts';
 import type { Writer } from '../core/transaction/decide.ts';
-import { transactionsOf } from '../core/transaction/hash.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { DocumentNamespace } from '../model/metadata/state-kinds.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../model/queues/queue.ts';
+import type { DirectReply } from '../model/replies.ts';
 import type { Topic, TopicSettings } from '../model/topics/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topics/topic.ts';
 import type { ReplyOf } from '../requests/request.ts';
@@ -53,6 +50,7 @@ export class Broker {
   readonly #isStandalone: boolean;
   readonly #tracked = new Set<PartitionId>();
   #hasStartedMqtt = false;
+  #mayLogCommits = false;
 
   constructor(node: NodeId, ask: Ask, isStandalone = false) {
     this.#isStandalone = isStandalone;
@@ -118,14 +116,25 @@ export class Broker {
   }
 
   /** Opens a transactional id or ends its transaction, and returns the identity for the next transaction. */
-  async transact(call: Undated<Extract<TransactionsCall, { call: 'open' | 'end' }>>): Promise<Writer> {
-    const log = transactionsOf(call.transaction) as PartitionId;
-    const to = transactionsAddress(await this.leaderOf(log), log);
+  async transact(
+    call: Undated<Extract<TransactionsCall, { call: 'open' | 'end' }>>,
+  ): Promise<{ writer: Writer; ends?: readonly number[] | undefined }> {
     const ask = { ...call, openedAt: brokerNow() };
-    const { result }: TransactionsResponse = await this.ask(to, { type: 'transact', ask });
-    if (!result.ok) throw CallboardError.from(result.fault);
-    const { producer, epoch } = result.value as Writer;
-    return { producer, epoch };
+    const { producer, epoch, ends } = await this.gateway<Extract<TransactionsReply, { call: 'end' }>>({
+      type: 'transact',
+      ask,
+    });
+    return { writer: { producer, epoch }, ends };
+  }
+
+  async mayLogCommits(): Promise<boolean> {
+    this.#mayLogCommits ||= await this.gateway<boolean>({ type: 'mayLogCommits' });
+    return this.#mayLogCommits;
+  }
+
+  async deliver(reply: DirectReply): Promise<void> {
+    const log = replyLogOf(reply.mailbox);
+    await this.ask(repliesAddress(await this.leaderOf(log), log), { type: 'deliverReplies', replies: [reply] });
   }
 
   /** @param create creates a missing topic if the node allows auto-creation. */

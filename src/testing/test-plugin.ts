@@ -468,7 +468,8 @@ export class TestedPlugin<Inbox = never> {
       commit: async (offset, changes, outputs) => {
         offsets.set(partition.id, offset);
         if (store !== undefined) applyChanges(store, changes);
-        for (const output of outputs) this.#broker.publish({ ...output, topic: output.target.id });
+        for (const output of outputs)
+          if ('target' in output) this.#broker.publish({ ...output, topic: output.target.id });
       },
     };
     return this.#plugin.consumption?.cursorOn(partition, offsetStore) as Cursor;

@@ -12,7 +12,6 @@ import { PARTITION_KEY, type PartitionRecord } from '../../model/components/keye
 import type { Offset } from '../../model/ids.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
-import type { Output } from '../worker/publisher.ts';
 import type { StoredValues } from '../worker/store.ts';
 import type { Cursor } from '../worker/tailer.ts';
 import type { ActivationScope } from './activation.ts';
@@ -23,7 +22,7 @@ import { partitionOfActor, unseal } from './envelope.ts';
 import { HeldReader } from './held-reader.ts';
 import { KeptReplies } from './kept-replies.ts';
 import type { ActorMemory } from './memory.ts';
-import { type Failure, Outputs, type Reply } from './outputs.ts';
+import { type Failure, type Outgoing, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
 import { readBytesAfter } from './read-size.ts';
 import { type Harvest, ROUND_MS, Scheduler } from './scheduler.ts';
@@ -299,19 +298,19 @@ export class ActorCursor implements Cursor {
   }
 
   /** Undoes the work of the actors whose outputs are refused. */
-  async #outputsOf(harvests: readonly Harvest[]): Promise<{ outputs: Output[]; deadLetters: number }> {
+  async #outputsOf(harvests: readonly Harvest[]): Promise<{ outputs: Outgoing[]; deadLetters: number }> {
     const [failures, notices] = [this.#failures.splice(0), this.#notices.splice(0)];
     const maker = this.#scope.newOutputs();
     const senders = harvests.filter(({ work }) => work?.outgoing.length);
     const results = await maker.prepare(senders.flatMap(({ work }) => work?.outgoing ?? []));
-    const outputs: Output[] = [];
+    const outputs: Outgoing[] = [];
     let at = 0;
     for (const sender of senders) {
       const own = results.slice(at, at + (sender.work?.outgoing.length ?? 0));
       at += own.length;
       if (own.some((result) => result !== null && 'code' in result))
         this.#scheduler.undo(sender, this.#services.memory.hasRoomForCopies);
-      else for (const result of own) if (result !== null) outputs.push(result as Output);
+      else for (const result of own) if (result !== null) outputs.push(result as Outgoing);
     }
     for (const { work } of harvests) {
       if (work?.failures) for (const failure of work.failures) failures.push(failure);

@@ -5,7 +5,9 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/components/actor-requests.ts';
 import { isInbox } from '../../model/components/keyed-actors.ts';
 import { type Fault, fault } from '../../model/faults.ts';
+import { KIB, MIB } from '../../model/limits.ts';
 import type { DeadLetterReason } from '../../model/queues/queue.ts';
+import { type DirectReply, isMailbox, REPLY_MAILBOX } from '../../model/replies.ts';
 import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../records/properties.ts';
 import type { RecordHeader } from '../../records/record.ts';
@@ -23,6 +25,8 @@ export interface Reply {
   readonly isRefused?: boolean | undefined;
   readonly isRepeated?: boolean;
 }
+
+export type Outgoing = Output | DirectReply;
 
 export interface Failure {
   readonly message: ReceivedMessage;
@@ -65,9 +69,9 @@ export class Outputs {
   }
 
   /** Returns a fault in place of each message that is refused, and null in place of a reply that has no recipient. */
-  async prepare(messages: readonly (Draft | Reply)[]): Promise<(Output | Fault | null)[]> {
+  async prepare(messages: readonly (Draft | Reply)[]): Promise<(Outgoing | Fault | null)[]> {
     const { publisher, topics, clock } = this.#tools;
-    const drafts: (Draft | Fault | null)[] = [];
+    const drafts: (Draft | DirectReply | Fault | null)[] = [];
     for (const message of messages)
       if ('request' in message) drafts.push(await this.#draftOf(message));
       else
@@ -76,13 +80,13 @@ export class Outputs {
         );
     const results = (
       await publisher.prepareEach(
-        drafts.filter((draft): draft is Draft => draft !== null && !('code' in draft)),
+        drafts.filter((draft): draft is Draft => draft !== null && 'timestamp' in draft),
         this.#spread,
       )
     ).values();
     const now = clock.now();
     return drafts.map((draft) => {
-      if (draft === null || 'code' in draft) return draft;
+      if (draft === null || !('timestamp' in draft)) return draft;
       const result = results.next().value as Output | Fault;
       if ('code' in result || draft.topic !== topics.inbox) return result;
       // A message between the plugin's own actors skips the inbox, which saves a transaction.
@@ -91,7 +95,7 @@ export class Outputs {
   }
 
   /** Also tells the callers that wait for a reply. */
-  async deadLetters(failures: readonly Failure[], reason: DeadLetterReason): Promise<Output[]> {
+  async deadLetters(failures: readonly Failure[], reason: DeadLetterReason): Promise<Outgoing[]> {
     if (failures.length === 0) return [];
     const { broker, plan, publisher, clock } = this.#tools;
     const drafts: Draft[] = [];
@@ -106,13 +110,13 @@ export class Outputs {
       }
     const asked = failures.filter(({ message }) => awaitsReply(this.#tools, message));
     const replies = asked.map(({ message, key, error }) => ({ request: message, key, value: null, error }));
-    return (await publisher.prepare(drafts)).concat(await this.notices(replies));
+    return [...(await publisher.prepare(drafts)), ...(await this.notices(replies))];
   }
 
   /** Prepares replies that no handler has made, and drops those that are refused. */
-  async notices(replies: readonly Reply[]): Promise<Output[]> {
+  async notices(replies: readonly Reply[]): Promise<Outgoing[]> {
     if (replies.length === 0) return [];
-    return (await this.prepare(replies)).filter((reply): reply is Output => reply !== null && !('code' in reply));
+    return (await this.prepare(replies)).filter((reply): reply is Outgoing => reply !== null && !('code' in reply));
   }
 
   /** Publishing would create the inbox of a misspelt name, which nothing reads. */
@@ -123,14 +127,31 @@ export class Outputs {
       : fault('UNKNOWN_TOPIC', `no plugin named ${name} has started keyed actors`);
   }
 
-  async #draftOf({ request, key, value, error, isRefused, isRepeated }: Reply): Promise<Draft | null> {
-    const recipient = await this.#recipientOf(request, key);
-    if (recipient === null) return null;
+  async #draftOf({
+    request,
+    key,
+    value,
+    error,
+    isRefused,
+    isRepeated,
+  }: Reply): Promise<Draft | DirectReply | Fault | null> {
     const headers: RecordHeader[] = request.headers.filter((header) => header.key === PROPERTY.correlationId);
     if (error !== undefined) headers.push(textHeader(REPLY_ERROR, error));
     if (isRefused) headers.push(textHeader(REPLY_REFUSED, 'true'));
     if (isRepeated) headers.push(textHeader(REPLY_REPEATED, 'true'));
-    return { ...recipient, value, headers, timestamp: this.#tools.clock.now() };
+    const [mailbox, topic] = [request.header(REPLY_MAILBOX) ?? '', this.#tools.topics.reply];
+    if (isMailbox(mailbox) && request.header(PROPERTY.replyTo) === topic)
+      return this.#ifFits({ topic, mailbox, value, headers });
+    const recipient = await this.#recipientOf(request, key);
+    return recipient && { ...recipient, value, headers, timestamp: this.#tools.clock.now() };
+  }
+
+  /** The reply topic's limit also applies to a reply that bypasses it. */
+  async #ifFits(reply: DirectReply): Promise<DirectReply | Fault> {
+    const bytes = reply.value?.length ?? 0;
+    const bytesMax = bytes <= KIB ? KIB : ((await this.#topic(reply.topic))?.settings.batchBytesMax ?? MIB);
+    if (bytes <= bytesMax) return reply;
+    return fault('BATCH_TOO_LARGE', `the reply has ${bytes} bytes; the batchBytesMax of ${reply.topic} is ${bytesMax}`);
   }
 
   /** A record does not say who wrote it, so a reply never leaves the plugin's own reply topics. */

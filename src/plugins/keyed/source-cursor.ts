@@ -27,6 +27,8 @@ import type { KeyedTools } from './tools.ts';
 /** A transaction takes no more messages beyond this age or size. */
 const TRANSACTION_MS = 100;
 const TRANSACTION_BYTES = 4 * MIB;
+/** How often the repartition topic is looked up. A growth fences the cursor in any case. */
+const TARGET_MS = 50;
 const MESSAGE_OVERHEAD_BYTES = 384;
 
 interface Sealed {
@@ -46,6 +48,7 @@ export class SourceCursor implements Cursor {
   readonly #partition: LedPartition;
   readonly #offsetStore: OffsetStore;
   readonly #count: number | undefined;
+  #target: { readonly topic: Topic; readonly until: number } | undefined;
 
   /** @param count the number of the actors' partitions. The cursor ends when the repartition topic has another. */
   constructor(
@@ -71,8 +74,10 @@ export class SourceCursor implements Cursor {
   }
 
   async #copy(messages: Iterable<ReceivedMessage>, next: Offset): Promise<void> {
-    const { broker, topics, api } = this.#tools;
-    const target = await broker.topic(topics.repartition, false);
+    const { broker, topics, api, clock } = this.#tools;
+    if (this.#target === undefined || clock.monotonic() >= this.#target.until)
+      this.#target = { topic: await broker.topic(topics.repartition, false), until: clock.monotonic() + TARGET_MS };
+    const target = this.#target.topic;
     this.isEnded = this.#count !== undefined && this.#count !== target.partitions.length;
     if (this.isEnded) return;
     const iterator = messages[Symbol.iterator]();
@@ -81,7 +86,7 @@ export class SourceCursor implements Cursor {
         const { sealed, failures, end = next } = await this.#sealAnnounced(iterator, target, next);
         const letters = await new Outputs(this.#tools, target, this.#partition.index).deadLetters(failures, 'rejected');
         this.progress?.awaits(`the commit to ${topics.repartition}`);
-        await this.#offsetStore.commit(end, new Map(), sealed.concat(letters));
+        await this.#offsetStore.commit(end, new Map(), [...sealed, ...letters]);
         this.progress?.advanced();
         this.offset = end;
         api.count('dead_letters', failures.length);

@@ -3,6 +3,7 @@ import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { resetTimeOf } from '../../model/components/ownership.ts';
 import type { Offset, PartitionId, Timestamp } from '../../model/ids.ts';
+import type { DirectReply } from '../../model/replies.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import type { Broker } from '../broker.ts';
 import type { Output } from './publisher.ts';
@@ -26,7 +27,7 @@ export interface OffsetStore {
   commit(
     offset: Offset,
     changes: StoreChanges,
-    outputs: readonly Output[],
+    outputs: readonly (Output | DirectReply)[],
     confirm?: () => Promise<void>,
   ): Promise<void>;
 }

@@ -26,6 +26,7 @@ import type { TimedContent } from './records.ts';
 
 const VALIDATED_MESSAGES_MAX = 5_000;
 const GUARDS_RETRY_MS = 20;
+const UNLIMITED_MS = 250;
 
 export interface Draft extends TimedContent {
   readonly topic: string;
@@ -97,6 +98,8 @@ export class Publisher {
   readonly #pending = new Map<string, Pending>();
   /** The topics whose apps were over their produce rates at the last write. */
   readonly #overRate = new Set<string>();
+  /** The topics that had no produce rate a moment ago. */
+  readonly #unlimited = new Set<string>();
   readonly #writer: Writer;
   #turns = 0;
 
@@ -158,6 +161,7 @@ export class Publisher {
 
   /** Counts bytes that the plugin writes to a topic against the produce rate of the topic's app. It does not wait. */
   charge(topic: string, bytes: number): void {
+    if (this.#unlimited.has(topic)) return;
     void this.#charge(topic, bytes).then((throttleMs) => throttleMs > 0 && this.#overRate.add(topic));
   }
 
@@ -176,6 +180,8 @@ export class Publisher {
   async #charge(topic: string, amount: number): Promise<number> {
     const charge = await this.#broker.gateway<AppCharge>({ type: 'chargeApp', topic, amount }).catch(() => null);
     this.batchBytesMax = charge?.bytesPerSecond ?? this.batchBytesMax;
+    if (charge === null && this.#unlimited.size < this.#unlimited.add(topic).size)
+      void setTimeout(UNLIMITED_MS, undefined, { ref: false }).then(() => this.#unlimited.delete(topic));
     return charge?.throttleMs ?? 0;
   }
 

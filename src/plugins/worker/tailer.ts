@@ -3,6 +3,7 @@
  * Leadership divides the work among the nodes, so no consumer group has to rebalance.
  */
 import { setTimeout } from 'node:timers/promises';
+import type { PartitionResponse } from '../../../actors/partition/contract.ts';
 import type { LedPartition, PartitionSelection } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
@@ -60,6 +61,10 @@ export interface TailedSource {
   /** @param restartAt overrides the saved position, which is no longer in the log. */
   open(partition: LedPartition, restartAt: Offset | null): Promise<Cursor>;
 }
+
+type Read = Extract<PartitionResponse, { readonly type: 'records' }>;
+/** Whether messages have arrived. A few come at once, which saves the read. */
+type Arrival = boolean | Read;
 
 interface Outcome {
   readonly waitMs: number;
@@ -191,14 +196,16 @@ export class Tailer {
         cursor = opened;
         opened.progress = progress;
         this.#cursors.set(opened, undefined);
-        while (this.#isTailed(partition) && !opened.isEnded) {
+        for (let arrival: Arrival = false; this.#isTailed(partition) && !opened.isEnded; ) {
           await this.#publisher.whenCharged();
-          const outcome = await this.#inSlot(id, () => this.#read(partition, opened, progress));
+          const arrived: Read | undefined = typeof arrival === 'object' ? arrival : undefined;
+          arrival = false;
+          const outcome: Outcome = await this.#inSlot(id, () => this.#read(partition, opened, progress, arrived));
           retryMs = RETRY_MS_MIN;
           if (outcome.waitMs > 0) await setTimeout(Math.min(outcome.waitMs, LONG_POLL_MS));
           if (outcome.hasMore || opened.idleMs === 0 || opened.isEnded) continue;
-          const isReadable = await this.#awaitMessages(id, opened, outcome);
-          if (outcome.isHeldBack && isReadable) progress.rest();
+          arrival = await this.#awaitMessages(id, opened, outcome);
+          if (outcome.isHeldBack && arrival) progress.rest();
         }
         await this.#close(opened);
       } catch (error) {
@@ -216,14 +223,14 @@ export class Tailer {
   }
 
   /**
-   * Resolves with whether messages have arrived. In a quiet partition, that includes uncommitted ones, so that the start
-   * of an open transaction is noticed. A busy partition would pay for that with a second read of each transaction.
+   * Waits for messages. In a quiet partition, that includes uncommitted ones, so that the start of an open transaction is
+   * noticed. A busy partition would pay for that with a second read of each transaction.
    */
-  #awaitMessages(partition: PartitionId, cursor: Cursor, outcome: Outcome): Promise<boolean> {
+  #awaitMessages(partition: PartitionId, cursor: Cursor, outcome: Outcome): Promise<Arrival> {
     const { offset, idleMs, nextResult } = cursor;
     const uncommitted = idleMs === undefined && !outcome.hasMoved && !outcome.isHeldBack;
     const waitMs = idleMs ?? (outcome.hasMoved ? QUIET_MS : LONG_POLL_MS);
-    const arrival = this.#broker.gateway<boolean>({ type: 'awaitOffset', partition, offset, uncommitted, waitMs });
+    const arrival = this.#broker.gateway<Arrival>({ type: 'awaitOffset', partition, offset, uncommitted, waitMs });
     return nextResult === undefined ? arrival : Promise.race([arrival, nextResult.then(() => false)]);
   }
 
@@ -240,13 +247,13 @@ export class Tailer {
     return result;
   }
 
-  async #read(partition: LedPartition, cursor: Cursor, progress: Progress): Promise<Outcome> {
+  async #read(partition: LedPartition, cursor: Cursor, progress: Progress, arrived?: Read): Promise<Outcome> {
     if (!this.#isTailed(partition)) return { waitMs: 0, hasMoved: false, hasMore: false, isHeldBack: false };
     const { id, topic, index } = partition;
     const { offset } = cursor;
     const bytesMax = Math.min(cursor.bytesMax ?? READ_BYTES_MAX, this.#publisher.batchBytesMax);
     progress.awaits("the partition's leader");
-    const read = await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax });
+    const read = arrived ?? (await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax }));
     progress.awaits('its messages to be handled');
     const taken = { messages: 0, bytes: 0 };
     const waitMs = await cursor.advance(counted(committedMessages(read, topic.name, index, offset), taken), read.next);

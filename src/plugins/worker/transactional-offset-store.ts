@@ -10,21 +10,19 @@ import { setTimeout } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { oneAtATime } from '../../../runtime/platform/promises.ts';
-import { appendTo } from '../../base/collections.ts';
-import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Writer } from '../../core/transaction/decide.ts';
-import { STORE_SOURCE } from '../../model/components/plugins.ts';
-import type { Offset, PartitionId, ProducerEpoch, ProducerId } from '../../model/ids.ts';
+import { STORE_SOURCE, taskIdOf } from '../../model/components/plugins.ts';
+import type { Offset, PartitionId } from '../../model/ids.ts';
 import { MIB } from '../../model/limits.ts';
+import type { DirectReply } from '../../model/replies.ts';
 import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
-import { TRANSACTIONAL_FLAG } from '../../records/batch.ts';
-import { stampTime } from '../../records/batch-policy.ts';
 import type { Broker } from '../broker.ts';
+import { Commit } from './commit.ts';
 import { type ConsumePlan, stateTopicOf } from './consume-plan.ts';
 import { findStart, type OffsetStore, type StartAt } from './offset-store.ts';
 import type { Output, Publisher } from './publisher.ts';
-import { buildBatch, committedMessages, runsOf, type TimedContent } from './records.ts';
+import { committedMessages, type TimedContent } from './records.ts';
 import { applyChanges, type StoreChanges, type StoredValues } from './store.ts';
 
 /** Only closed segments are compacted, so small ones keep the log short that a new owner must read. */
@@ -42,8 +40,18 @@ const NO_WRITER: Writer = { producer: -1, epoch: -1 };
 /** The time from opening the transactional id to the first error. */
 interface Session {
   writer: Writer;
+  /** Its open transaction holds a lock. */
+  isLocked: boolean;
   /** The latest offset store of each partition. An earlier one may hold messages that the latest has committed. */
   readonly offsetStores: Map<PartitionId, OffsetStore>;
+}
+
+interface Work {
+  readonly offset: Offset;
+  readonly changes: StoreChanges;
+  readonly outputs: readonly (Output | DirectReply)[];
+  readonly confirm?: (() => Promise<void>) | undefined;
+  readonly isFirst: boolean;
 }
 
 interface State {
@@ -70,14 +78,16 @@ export interface TaskTools {
 }
 
 const transactionOf = ({ group, isSingleton }: ConsumePlan, { topic, index }: LedPartition): string =>
-  isSingleton ? group : `${group}/${topic.name}/${index}`;
+  isSingleton ? group : taskIdOf(group, topic.name, index);
 
-/** Opens the transactional id of a partition's task. Its previous owner can then commit no more. */
-export function fence(
+/** Opens the transactional id of a partition's task. Its previous owner can then commit no more, and the group has its offsets. */
+export async function fence(
   { broker, plan, timeoutMs }: Pick<TaskTools, 'broker' | 'plan' | 'timeoutMs'>,
   source: LedPartition,
 ): Promise<Writer> {
-  return broker.transact({ call: 'open', transaction: transactionOf(plan, source), timeoutMs, before: NO_WRITER });
+  return (
+    await broker.transact({ call: 'open', transaction: transactionOf(plan, source), timeoutMs, before: NO_WRITER })
+  ).writer;
 }
 
 export class Task {
@@ -104,7 +114,13 @@ export class Task {
       // While keyed actors gain partitions, other tasks fence this one and write to its store.
       if (plan.actors !== undefined) this.#session = null;
       const session = this.#session ?? (await this.#openSession(this.#source));
-      const start = await findStart(broker, { ...plan, from }, partition, restartAt);
+      // The group may not have this session's latest offset yet.
+      const earlier = session.offsetStores.get(partition.id);
+      const start =
+        earlier === undefined || restartAt !== null
+          ? await findStart(broker, { ...plan, from }, partition, restartAt)
+          : { offset: earlier.offset, resetAt: earlier.resetAt, isCommitted: true };
+      let isFirst = !start.isCommitted;
       const offsetStore = {
         offset: start.offset,
         resetAt: start.resetAt,
@@ -119,17 +135,19 @@ export class Task {
         lock: (topic: Topic, log: PartitionId): Promise<void> => {
           // Unless a commit follows, a new session must abort the transaction.
           this.#session = null;
+          session.isLocked = true;
           return this.#lock(session.writer, topic, log);
         },
         commit: async (
           offset: Offset,
           changes: StoreChanges,
-          outputs: readonly Output[],
+          outputs: Work['outputs'],
           confirm?: () => Promise<void>,
         ): Promise<void> => {
           // The outcome of a failed commit is unknown until a new session has read it.
           this.#session = null;
-          await this.#commit(session, partition, offset, changes, outputs, confirm);
+          await this.#commit(session, partition, { offset, changes, outputs, confirm, isFirst });
+          isFirst = false;
           this.#session = session;
           offsetStore.offset = offset;
           offsetStore.resetAt = undefined;
@@ -148,7 +166,7 @@ export class Task {
     const writer = await fence(this.#tools, partition);
     const index = this.#tools.plan.isSingleton ? 0 : partition.index;
     if (topic !== null) await this.#restore(topic, topic.partitions[index] as PartitionId);
-    this.#session = { writer, offsetStores: new Map() };
+    this.#session = { writer, isLocked: false, offsetStores: new Map() };
     return this.#session;
   }
 
@@ -195,73 +213,37 @@ export class Task {
     }
   }
 
-  async #commit(
-    session: Session,
-    { topic, index }: LedPartition,
-    offset: Offset,
-    changes: StoreChanges,
-    outputs: readonly Output[],
-    confirm?: () => Promise<void>,
-  ): Promise<void> {
-    const { broker, plan } = this.#tools;
-    const { writer } = session;
-    const transaction = this.#transaction;
+  async #commit(session: Session, source: LedPartition, work: Work): Promise<void> {
+    const { offset, changes, outputs, confirm } = work;
     const state = this.#state;
-    const byLog = new Map<PartitionId, Output[]>();
+    const commit = new Commit(this.#tools, this.#transaction, session.writer);
+    if (state !== undefined) commit.add(state.topic, state.log, recordsOf(changes));
     for (const output of outputs) {
-      if (output.log === state?.log) throw new Error(`a plugin cannot publish to its state topic, ${state.topic.name}`);
-      appendTo(byLog, output.log, output);
+      if (!('target' in output)) commit.reply(output);
+      else if (output.log !== state?.log) commit.add(output.target, output.log, [output]);
+      else throw new Error(`a plugin cannot publish to its state topic, ${state.topic.name}`);
     }
-    const stageOffset = async (): Promise<void> => {
-      const { parts } = await broker.group({
-        ...{ call: 'commitInTransaction', group: plan.group, member: '', generation: -1 },
-        ...{ transaction, ...writer, joins: true },
-        offsets: [{ topic: topic.id, partition: index, offset, leaderEpoch: -1, metadata: '' }],
-      } as const);
-      if (parts[0]?.fault) throw CallboardError.from(parts[0].fault);
-    };
-    const [stateEnd] = await Promise.all([
-      state && this.#append(writer, state.topic, state.log, recordsOf(changes)),
-      stageOffset(),
-      ...[...byLog].map(([log, records]) => this.#append(writer, (records[0] as Output).target, log, records)),
-    ]);
-    await confirm?.();
-    session.writer = await broker.transact({ call: 'end', transaction, ...writer, commit: true, protocol: 2 });
-    if (state === undefined || stateEnd === undefined) return;
+    // Others rely on seeing an open transaction: the writers that wait for a lock, and the actors' new partitions.
+    const mustOpen =
+      session.isLocked || confirm !== undefined || commit.hasOtherPartitionOf(state?.topic.id, state?.log);
+    // The group checks its limits at a partition's first commit.
+    const isLogged = !work.isFirst && (await this.#tools.broker.mayLogCommits());
+    const ended = await commit.run([source.topic.id, source.index, offset], { isLogged, mustOpen, confirm });
+    [session.writer, session.isLocked] = [ended.writer, false];
+    if (state === undefined) return;
     applyChanges(state.values, changes);
-    state.readTo = stateEnd;
+    state.readTo = ended.ends.get(state.log) ?? state.readTo;
   }
 
   /** The last stable offset stops at the oldest open transaction, so the log is a fair queue that a failover also clears. */
   async #lock(writer: Writer, topic: Topic, log: PartitionId): Promise<void> {
-    const own = ((await this.#append(writer, topic, log, recordsOf(new Map([['lock', '']])))) as Offset) - 1;
+    const commit = new Commit(this.#tools, this.#transaction, writer);
+    const own = (await commit.append(topic, log, recordsOf(new Map([['lock', '']])))) - 1;
     for (;;) {
       const stable = await this.#tools.broker.offsetAt(log, 'end');
       if (stable >= own) return;
       await setTimeout(Math.min(LOCK_WAIT_MS_MAX, OPEN_TRANSACTION_WAIT_MS + own - stable));
     }
-  }
-
-  /** Each transaction has its own epoch (KIP-890), so its sequences start at 0. Returns the offset after the records. */
-  async #append(
-    { producer, epoch }: Writer,
-    { name, settings }: Topic,
-    log: PartitionId,
-    records: readonly TimedContent[],
-  ): Promise<Offset | undefined> {
-    const identity = { producerId: producer as ProducerId, producerEpoch: epoch as ProducerEpoch };
-    const transaction = { id: this.#transaction, joins: true };
-    let baseSequence = 0;
-    let end: Offset | undefined;
-    for (const run of runsOf(records, Math.min(settings.batchBytesMax, MIB))) {
-      const bytes = buildBatch(run, { ...identity, baseSequence }, TRANSACTIONAL_FLAG);
-      if (settings.timestamps === 'append') stampTime(bytes, brokerNow(), crc32c);
-      const request = { type: 'append', acks: 'all', bytes, transaction } as const;
-      this.#tools.publisher.charge(name, bytes.length);
-      end = ((await this.#tools.broker.partition<'appended'>(log, request)).baseOffset + run.length) as Offset;
-      baseSequence += run.length;
-    }
-    return end;
   }
 }
 

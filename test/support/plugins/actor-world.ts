@@ -143,7 +143,8 @@ export class ActorWorld {
         if (fault === 'before') throw INJECTED;
         this.broker.offsets.set(log, offset);
         applyChanges(store, changes);
-        for (const output of outputs) this.broker.publish({ ...output, topic: output.target.id });
+        for (const output of outputs)
+          if ('target' in output) this.broker.publish({ ...output, topic: output.target.id });
         if (fault === 'after') throw INJECTED;
       },
     };
