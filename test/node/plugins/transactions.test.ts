@@ -102,8 +102,14 @@ test.after.always(async () => {
 
 const FAULTS = ['lost request', 'lost response', 'crash', 'zombie'] as const;
 
-for (const kind of FAULTS)
-  test(`counts, output and dead letters are exact with a ${kind} at each request`, async (t) => {
+/** The node's topics are in memory, and the batches for such a topic are never logged with the decision. */
+const FORMS = [
+  { form: 'open', requestsMin: 15 },
+  { form: 'logged', requestsMin: 12 },
+] as const;
+
+for (const [kind, { form, requestsMin }] of FAULTS.flatMap((kind) => FORMS.map((one) => [kind, one] as const)))
+  test(`counts, output and dead letters of ${form} commits are exact with a ${kind} at each request`, async (t) => {
     started ??= start();
     const { direct, client } = await started;
     const producer = client.producer();
@@ -115,7 +121,9 @@ for (const kind of FAULTS)
       return [...committedMessages(read, name, 0, id(0))].map(({ key, value }) => `${key ?? ''}${value}`);
     };
     for (let at = 1, isReached = true; isReached; at++) {
-      const name = `${kind.replace(' ', '-')}-${at}`;
+      const name = `${form}-${kind.replace(' ', '-')}-${at}`;
+      for (const output of form === 'logged' ? [`${name}.out`, `plugin.${name}.dlq`] : [])
+        await client.admin().createTopic(output, { settings: { engine: 'local' } });
       const definition = counter(name, at % 2 === 0);
       for (const round of ROUNDS) await producer.sendBatch(round.map((value) => ({ topic: name, value })));
       const topic = await broker.topic(name);
@@ -149,7 +157,7 @@ for (const kind of FAULTS)
       t.deepEqual(await textsOf(stateTopic), ['a2', 'b1', 'a3', 'b2'], name);
       t.deepEqual(await textsOf(`plugin.${name}.dlq`), ['reject'], name);
       t.is((await client.admin().describeGroup(`plugin.${name}`)).partitions[0]?.committed, RECORDS, name);
-      if (!isReached) t.true(at > 15);
+      if (!isReached) t.true(at > requestsMin, `${at} requests`);
     }
   });
 
