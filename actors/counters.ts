@@ -59,6 +59,7 @@ export const nodeCounters = [
   ),
   counter('requests', 'Requests decoded and dispatched.'),
   counter('requests_refused', 'Requests rejected as a whole with an error.'),
+  counter('mailbox_replies_dropped', 'Direct replies that did not fit into memory, or that no caller took in time.'),
 
   gauge('clock_skew_seconds', "How far the machine's clock is ahead of the broker's time."),
   counter('clock_steps', "Steps of the clock that the broker's time has followed."),

@@ -21,6 +21,8 @@ import { makePartition, PARTITION_DRAIN_RESTARTS } from './partition/partition.t
 import { pluginGateway } from './plugins/gateway.ts';
 import { makeProduceStage, type ProduceInit } from './produce/produce.ts';
 import type { QueueCoordinatorInit } from './queue-coordinator/engine.ts';
+import type { RepliesInit } from './replies/contract.ts';
+import { makeReplies } from './replies/replies.ts';
 import type { SchedulerInit } from './scheduler/scheduler.ts';
 import { makeShardStatus, type ShardStatusInit } from './shard-status.ts';
 import { makeShareSessions } from './share-sessions/share-sessions.ts';
@@ -36,6 +38,7 @@ export type NodeInit = CatalogInit &
   ListenerInit &
   ProduceInit &
   QueueCoordinatorInit &
+  RepliesInit &
   SchedulerInit &
   StorageInit &
   ClockKeeperInit &
@@ -156,6 +159,7 @@ export function nodeTree<Init extends NodeInit>(
       mailboxMax: 16_384,
       stops: 3,
     },
+    replies: { make: makeReplies, ...perLog, mailboxMax: 16_384, stops: 4 },
     ...queueKinds(lazy),
     ...mirrorKinds(lazy),
     'heap-keeper': { make: makeHeapKeeper, ...perShard, mailboxMax: 1_024 },

@@ -45,6 +45,7 @@ import { connectorsCall, scheduleIntercepted } from './plugins.ts';
 import { PoolCalls } from './pool-calls.ts';
 import { queueCall } from './queues.ts';
 import { alterQuota, ClientQuotas, listQuotas } from './quotas.ts';
+import { replyCall } from './replies.ts';
 import {
   accessCall,
   chargeInFlight,
@@ -83,6 +84,8 @@ const HANDLERS: { readonly [Call in Handled]: Handler<RequestOf<Call>> } = {
   ...servedBy(namedQueueCalls, namedQueueCall),
   ...servedBy(queueCalls, queueCall),
   ...servedBy(schedulingCalls, schedulingCall),
+  takeReplies: replyCall,
+  sendReplies: replyCall,
   offsets,
   describeTopic,
   catalogLog,

@@ -204,6 +204,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     producers: new ShardProducers(budgets.producers),
     groupBudget: budgets.groups,
     transactionBudget: budgets.transactions,
+    replyBudget: budgets.replies,
     queueBudget: budgets.queues,
     schedulerBudget: budgets.scheduler,
     indexBudget: budgets.indexes,

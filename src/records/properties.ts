@@ -40,7 +40,8 @@ export const DEAD_LETTER = {
 } as const;
 
 const USER_PREFIX = 'user.';
-const PROTOCOL_DETAIL = /^(mqtt|amqp|rocketmq|callboard)\./;
+/** A mailbox exists only in this cluster, so other protocols, and the bridges that use them, do not carry its header. */
+const PROTOCOL_DETAIL = /^(mqtt|amqp|rocketmq|callboard)\.|^reply-mailbox$/;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 

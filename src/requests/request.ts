@@ -20,6 +20,7 @@ import { nodeCalls } from './calls/node.ts';
 import { pluginCalls } from './calls/plugins.ts';
 import { produceCalls } from './calls/produce.ts';
 import { queueCalls } from './calls/queues.ts';
+import { replyCalls } from './calls/replies.ts';
 import { schedulingCalls } from './calls/scheduling.ts';
 import { settingsCalls } from './calls/settings.ts';
 import { topicCalls } from './calls/topics.ts';
@@ -42,6 +43,7 @@ export const CALLS = {
   ...pluginCalls,
   ...produceCalls,
   ...queueCalls,
+  ...replyCalls,
   ...schedulingCalls,
   ...settingsCalls,
   ...topicCalls,

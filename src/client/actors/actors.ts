@@ -44,7 +44,7 @@ export interface ActorSendOptions extends Pick<OutgoingMessage, 'headers' | 'ded
 export interface ActorAskOptions
   extends Pick<OutgoingMessage, 'headers'>,
     Pick<RequestOptions, 'timeoutMs' | 'signal'> {
-  /** `plugin.NAME.inbox.reply`, which is the default, or a topic of your own named `plugin.NAME.inbox.reply.ANYTHING`. */
+  /** Stores the reply in `plugin.NAME.inbox.reply` or `plugin.NAME.inbox.reply.ANYTHING`. By default only the caller gets it. */
   readonly replyTo?: string;
   /**
    * Up to 256 characters. For as long as the plugin's `keepRepliesFor`, a repeat with this id is not handled again. It gets
@@ -266,9 +266,8 @@ export class Actors<State = unknown> {
   }
 
   async #sendChange(key: string, change: ActorChange, options: CallOptions): Promise<ActorChanged> {
-    const { control, reply } = actorTopicsOf(this.name);
-    const message = { topic: control, key, value: JSON.stringify(change) };
-    return (await this.#request(message, { ...options, replyTo: reply }, AFTER_TIMEOUT.change)).json() as ActorChanged;
+    const message = { topic: actorTopicsOf(this.name).control, key, value: JSON.stringify(change) };
+    return (await this.#request(message, options, AFTER_TIMEOUT.change)).json() as ActorChanged;
   }
 
   #stateTopic(options: CallOptions): Promise<StateTopic> {

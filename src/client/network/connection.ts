@@ -398,8 +398,7 @@ const startsLikeHttp = (chunk: Uint8Array): boolean => HTTP.equals(chunk.subarra
 /** How long the request allows the node to delay its response, in ms. */
 function waitOf(request: Request): number {
   if (request.call === 'produce') return request.timeoutMs;
-  const { call } = request;
-  return call === 'fetch' || call === 'heartbeat' || call === 'receive' || call === 'awaitJobs' ? request.waitMs : 0;
+  return 'waitMs' in request ? request.waitMs : 0;
 }
 
 const isSilent = (request: Request): boolean => request.call === 'settle' && request.silent === true;

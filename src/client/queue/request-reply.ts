@@ -1,11 +1,14 @@
-/** Request/reply over topics, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
+/** Request/reply, with the `reply-to` and `correlation-id` headers that MQTT, AMQP and RocketMQ also use. */
 
 import { quoteShort } from '../../base/text.ts';
 import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/components/actor-requests.ts';
+import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import { contentBytes } from '../../model/message.ts';
 import { retryTopicOf } from '../../model/queues/named-queue.ts';
+import { isMailboxFor, REPLY_MAILBOX } from '../../model/replies.ts';
 import { DEAD_LETTER, headerBytes, PROPERTY, REPLY_ERROR } from '../../records/properties.ts';
 import { Reader } from '../consumer/reader.ts';
-import { CallboardError, invalidOption, toError } from '../errors.ts';
+import { CallboardError, invalidOption, onCode, toError } from '../errors.ts';
 import { wasInterrupted } from '../handlers.ts';
 import { type OutgoingMessage, type Payload, refuseDeduplication } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
@@ -13,10 +16,10 @@ import { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { type Duration, duration, positive } from '../options.ts';
 import { Producer } from '../producer/producer.ts';
 import { SharedSender } from '../producer/shared-sender.ts';
-import type { ReceivedMessage } from '../received-message.ts';
+import { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { abortable, ignore, onAbort, pause } from '../wait.ts';
-import { contentOf, errorText } from './content.ts';
+import { buffersOf, contentOf, errorText } from './content.ts';
 import { ensureTopic } from './ensure-topic.ts';
 import type { QueueOptions, QueueRunOptions } from './queue-consumer.ts';
 import type { QueueMessage } from './queue-message.ts';
@@ -25,8 +28,8 @@ export interface RequestOptions extends Omit<CallOptions, 'timeoutMs'> {
   /** How long to wait for the reply; default 30 s. */
   readonly timeoutMs?: Duration | undefined;
   /**
-   * The topic for replies; default `<topic>.reply`. Requesters that share it each read all its replies, so give each user
-   * a topic `<topic>.reply.ANYTHING`. For any other name, the responder needs `replyTopics`.
+   * Stores the reply in this topic, whose readers all see it. By default only the caller gets it. For a name other than
+   * `<topic>.reply` or `<topic>.reply.ANYTHING`, the responder needs `replyTopics`.
    */
   readonly replyTo?: string;
   /**
@@ -54,6 +57,10 @@ interface Pending {
 }
 
 const RESPONDER_CHECK_MS = 500;
+const POLL_MS = 2_000;
+const ACTORS_TOPIC = /^plugin\.([\w-]+)\.(inbox|control)$/;
+/** What a frame needs beside a reply's content. */
+const FIELDS_BYTES = 1_024;
 const REPLY_TOPIC_SETTINGS = { retentionMs: 3_600_000, segmentMs: 3_600_000 };
 
 function failureOf(reply: ReceivedMessage, message: string): CallboardError {
@@ -86,6 +93,9 @@ export class RequestReply {
   readonly #producer: Producer;
   readonly #sender: SharedSender;
   readonly #inboxes = new Map<string, { readonly reader: Reader; readonly opened: Promise<void> }>();
+  readonly #mailboxes = new Map<string, Promise<string | undefined>>();
+  /** The polls have their own connection, where they keep no other request waiting. */
+  #polling: ReconnectingConnection | undefined;
   readonly #pending = new Map<string, Pending>();
 
   constructor(connection: ReconnectingConnection, topics: Topics) {
@@ -97,18 +107,26 @@ export class RequestReply {
 
   async request(
     message: OutgoingMessage,
-    { timeoutMs: timeout = 30_000, signal, requireResponder, replyTo = `${message.topic}.reply` }: RequestOptions,
+    { timeoutMs: timeout = 30_000, signal, requireResponder, replyTo: named }: RequestOptions,
   ): Promise<ReceivedMessage> {
     const { clock, random } = this.#connection.options.world;
     refuseDeduplication(message, 'a request');
+    const plugin = ACTORS_TOPIC.exec(message.topic)?.[1];
+    const replyTo = named ?? (plugin ? actorTopicsOf(plugin).reply : `${message.topic}.reply`);
     const id = random.uuid();
     const timeoutMs = positive('timeoutMs', duration('timeoutMs', timeout));
     const expiresAt = clock.now() + timeoutMs;
     const own = { [PROPERTY.correlationId]: id, [PROPERTY.replyTo]: replyTo, [PROPERTY.expiresAt]: String(expiresAt) };
-    const headers = [
-      ...contentOf(message).headers.map(({ key, value }) => [key, value] as const),
-      ...Object.entries(own),
-    ];
+    // A handler may have copied the headers of the request that it is serving.
+    const given = contentOf(message).headers.filter(({ key }) => key !== REPLY_MAILBOX);
+    const headers = [...given.map(({ key, value }) => [key, value] as const), ...Object.entries(own)];
+    const send = async (): Promise<void> => {
+      const mailbox = named === undefined ? await this.#openMailbox(replyTo) : undefined;
+      if (mailbox !== undefined) headers.push([REPLY_MAILBOX, mailbox]);
+      // Keyed actors always use the mailbox, but responders of other protocols and of 0.6.0 write to the topic.
+      if (this.#pending.has(id) && (mailbox === undefined || !plugin)) await this.#listen(replyTo);
+      if (this.#pending.has(id)) await this.#sender.send({ ...message, headers });
+    };
     let cancelTimeout = ignore;
     const ended = requireResponder ? new AbortController() : undefined;
     const reply = new Promise<ReceivedMessage>((resolve, reject) => {
@@ -120,8 +138,7 @@ export class RequestReply {
           }),
         ),
       );
-      this.#listen(replyTo)
-        .then(() => (this.#pending.has(id) ? this.#sender.send({ ...message, headers }) : undefined))
+      send()
         .then(() => ended && this.#watchResponders(message.topic, ended.signal))
         .catch(reject);
     });
@@ -167,7 +184,19 @@ export class RequestReply {
       headers[REPLY_ERROR] = errorText(toError(error).message);
       if (error !== request.signal.reason) onError(toError(error));
     }
-    await this.#sender.send({ topic, value, headers });
+    const [reply, mailbox] = [{ topic, value, headers }, request.header(REPLY_MAILBOX) ?? ''];
+    if (!isMailboxFor(mailbox, topic) || !(await this.#sendDirectly(reply, mailbox))) await this.#sender.send(reply);
+  }
+
+  /** Returns false if the cluster has no mailboxes. */
+  async #sendDirectly(reply: OutgoingMessage, mailbox: string): Promise<boolean> {
+    const content = contentOf(reply);
+    // The node would close the connection.
+    const bytesMax = (this.#connection.greeting?.limits.frameBytes ?? Infinity) - FIELDS_BYTES;
+    if (contentBytes(content) > bytesMax)
+      throw new CallboardError('FRAME_TOO_LARGE', `a reply may have ${bytesMax} bytes, not ${contentBytes(content)}`);
+    const call = { call: 'sendReplies', name: reply.topic, mailbox, messages: [content] } as const;
+    return (await this.#connection.call(call).catch(onCode('UNKNOWN_CALL', null))) !== null;
   }
 
   /** Rejects once the topic's queues have had no lease and made no delivery between two checks. */
@@ -187,10 +216,41 @@ export class RequestReply {
 
   async close(options: { readonly signal?: AbortSignal }): Promise<void> {
     for (const { reject } of this.#pending.values()) reject(new CallboardError('CLOSED', 'the client was closed'));
+    this.#pending.clear();
+    this.#polling?.close();
     await Promise.all([
       this.#producer.close(options),
       ...[...this.#inboxes.values()].map(({ reader }) => reader.close()),
     ]);
+  }
+
+  /** Resolves with the id of the mailbox for this reply topic, or with undefined if the cluster has no mailboxes. */
+  #openMailbox(topic: string): Promise<string | undefined> {
+    const opened = this.#mailboxes.get(topic) ?? new Promise((resolve) => void this.#poll(topic, resolve));
+    this.#mailboxes.set(topic, opened);
+    return opened;
+  }
+
+  /** Polls a new mailbox until no request waits, and its last replies are acknowledged. */
+  async #poll(name: string, opened: (mailbox: string | undefined) => void): Promise<void> {
+    const { clock, random } = this.#connection.options.world;
+    const poll = { call: 'takeReplies', name, secret: random.uuid() } as const;
+    this.#polling ??= new ReconnectingConnection(this.#connection.options);
+    try {
+      for (let receipt = 0, waitMs = 0; ; waitMs = POLL_MS) {
+        // Each request has its own timeout.
+        const taken = await this.#polling.call({ ...poll, receipt, waitMs }, { stallMs: Infinity });
+        opened(taken.mailbox);
+        receipt = taken.receipt;
+        const place = { topic: name, partition: -1, offset: -1, timestamp: clock.now() };
+        for (const content of taken.messages) this.#settle(new ReceivedMessage({ ...place, ...buffersOf(content) }));
+        if (taken.messages.length === 0 && ![...this.#pending.values()].some(({ replyTo }) => replyTo === name)) break;
+      }
+    } catch (error) {
+      if (toError(error).code !== 'UNKNOWN_CALL') this.#rejectAll(name, toError(error));
+      opened(undefined);
+    }
+    this.#mailboxes.delete(name);
   }
 
   /** Resolves once the reader is positioned, so that it cannot miss a reply. */
@@ -208,22 +268,27 @@ export class RequestReply {
     );
     this.#inboxes.set(topic, { reader, opened });
     opened
-      .then(() => this.#dispatch(reader))
+      .then(async () => {
+        for await (const reply of reader) this.#settle(reply);
+      })
       .catch((error) => {
         this.#inboxes.delete(topic);
         this.#topics.forget(topic);
-        for (const { replyTo, reject } of this.#pending.values()) if (replyTo === topic) reject(toError(error));
+        this.#rejectAll(topic, toError(error));
         return reader.close();
       });
     return opened;
   }
 
-  async #dispatch(reader: Reader): Promise<void> {
-    for await (const reply of reader) {
-      const pending = this.#pending.get(reply.header(PROPERTY.correlationId) ?? '');
-      const error = reply.header(REPLY_ERROR);
-      if (error === undefined) pending?.resolve(reply);
-      else pending?.reject(failureOf(reply, error ?? ''));
-    }
+  #rejectAll(topic: string, error: CallboardError): void {
+    for (const [id, { replyTo, reject }] of this.#pending)
+      if (replyTo === topic && this.#pending.delete(id)) reject(error);
+  }
+
+  #settle(reply: ReceivedMessage): void {
+    const pending = this.#pending.get(reply.header(PROPERTY.correlationId) ?? '');
+    const error = reply.header(REPLY_ERROR);
+    if (error === undefined) pending?.resolve(reply);
+    else pending?.reject(failureOf(reply, error ?? ''));
   }
 }

@@ -54,6 +54,7 @@ export const BUDGETS = {
     remedy: 'use fewer connections, or fewer partitions on each',
   },
   httpRequests: { ...REQUESTING, sharing: ALL_BUT_A_QUARTER, unit: 'HTTP requests in progress' },
+  actorRequests: { ...REQUESTING, ...IN_MEMORY, sharing: ALL_BUT_A_QUARTER, unit: 'bytes of HTTP requests to actors' },
   waitingReads: { ...REQUESTING, sharing: SHARE, unit: 'waiting reads' },
 
   topics: { sharing: SHARE, unit: 'topics' },
@@ -109,6 +110,7 @@ export const BUDGETS = {
   undecidedMessages: { ...SCHEDULING, unit: 'undecided transactional messages' },
 
   producerMemory: { needsNoShare: 'The least recently used producer is forgotten, and none is refused.' },
+  replyMemory: { needsNoShare: 'A mailbox may fill only a part of it, and one that is not polled a small part.' },
   indexMemory: { needsNoShare: 'The longest indexes spill to disk.' },
   caches: { needsNoShare: 'Their entries are evicted, and can be read again.' },
   decisions: { needsNoShare: 'The oldest decision on a transactional message is forgotten.' },

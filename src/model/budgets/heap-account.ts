@@ -60,6 +60,7 @@ const RULES = {
     stored: 'leader',
   },
   scheduler: { title: 'scheduler', budget: 'delayedMessages', reserve: 1 / 64, ceiling: 3 / 4, stored: 'leader' },
+  replies: { title: 'reply', budget: 'replyMemory', reserve: 1 / 64, ceiling: 1 / 4 },
   producers: { title: 'producer', budget: 'producerMemory', reserve: 1 / 16, ceiling: 1 / 2, yields: 1 },
   indexes: { title: 'index', budget: 'indexMemory', reserve: 1 / 32, ceiling: 1 / 4, yields: 2 },
   records: { title: 'record cache', budget: 'caches', reserve: 1 / 16, ceiling: 1 / 8, yields: 3 },

@@ -299,6 +299,8 @@ export function nativeRows(topic: number): Readonly<Record<string, readonly Row[
       ['alter cluster', { action: 'pause', name: 'none', options: '{}' }],
       ['alter cluster', { action: 'verify', name: 'none', options: '{}' }],
     ],
+    takeReplies: [['read topic none.reply', { name: 'none.reply', secret: 's'.repeat(16), receipt: 0, waitMs: 0 }]],
+    sendReplies: [['write topic none.reply', { name: 'none.reply', mailbox: '0'.repeat(32), messages: [] }]],
     checkActors: [
       ['', { action: 'requestIds', name: 'none' }],
       [

@@ -40,10 +40,10 @@ const LAYERS: readonly RegExp[] = [
 
 const importRules: readonly ImportRule[] = [
   {
-    from: /^src\/base\/(address-range|json-file|text-file)\.ts$/,
+    from: /^src\/base\/(address-range|json-file|sha256|text-file)\.ts$/,
     ours: ['src/base/'],
     others: ['node:', '@exodus/bytes', 'ipaddr.js', 'jsonc-parser'],
-    why: 'these wrap parsers that do no I/O',
+    why: 'these wrap parsers and a hash, which do no I/O',
   },
   { from: /^src\/base\//, ours: ['src/base/'], others: [], why: 'these helpers know nothing of brokers' },
   { from: /^src\/(model|records|filter)\//, ours: [MODEL], others: [], why: 'the model has no dependencies' },

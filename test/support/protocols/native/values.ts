@@ -85,6 +85,11 @@ const impact = record({
   notes: fc.array(words),
 });
 
+const directReplies = {
+  mailbox: fc.stringMatching(/^[0-9a-f]{32}$/),
+  messages: fc.array(record({ key: fc.constant(null), value: fc.option(bytes(1)), headers: fc.constant([]) })),
+};
+
 export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } = {
   ...anyQueueRequest,
   ...accessRequests,
@@ -101,6 +106,8 @@ export const anyRequest: { readonly [C in NativeCallName]: Arb<RequestOf<C>> } =
     { noNullPrototype: true },
   ),
   plugins: pluginsRequest,
+  takeReplies: call('takeReplies', { name: topicOrGroup, secret: fc.uuid(), receipt: safe, waitMs: fc.nat(60_000) }),
+  sendReplies: call('sendReplies', { name: topicOrGroup, ...directReplies }),
   checkActors: call('checkActors', { name: fc.constant('orders'), action: fc.constantFrom(...ACTOR_ACTIONS) }),
   ...transactionRequests,
   produce: call('produce', {
@@ -198,6 +205,8 @@ export const anyReply: { readonly [C in NativeCallName]: Arb<ReplyOf<C>> } = {
   connectors: connectorsReply,
   mirror: fc.string().map((result) => ({ call: 'mirror' as const, result })),
   plugins: pluginsReply,
+  takeReplies: call('takeReplies', { receipt: safe, ...directReplies }),
+  sendReplies: call('sendReplies', {}),
   checkActors: call('checkActors', {}),
   ...transactionReplies,
   produce: call('produce', { parts: orFault({ baseOffset: safe, beginOffset: safe }) }),
