@@ -8,9 +8,11 @@ import { Ajv } from 'ajv';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CallboardError } from '../client/errors.ts';
 import { CLUSTER } from '../model/access/access.ts';
+import { MIB } from '../model/limits.ts';
 import type { Impact } from '../model/operations/impact.ts';
 import type { Broker } from './broker.ts';
 import { ifVersionOf } from './conditions.ts';
+import { isActorRequest } from './connections.ts';
 import type { Core } from './core.ts';
 import { type Run, runOf } from './dry-run.ts';
 import { schemaError } from './errors.ts';
@@ -123,7 +125,10 @@ export class Api {
   ): Promise<Session> {
     const session = new Session(this.#pool, await this.core.logins.identify(request.raw));
     if (access !== 'delegated') session.require(access === 'admin' ? 'alter' : 'describe', CLUSTER);
-    session.takePlace('httpRequests');
+    // A body of unknown length may have the largest size.
+    const { 'content-length': length = 0, 'transfer-encoding': encoding } = request.headers;
+    if (isActorRequest(request.url)) session.takeActorMemory(encoding ? MIB : Math.min(MIB, Number(length)));
+    else session.takePlace('httpRequests');
     if (response.destroyed) {
       await session.end(false);
       return session;

@@ -4,11 +4,21 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { KIB } from '../model/limits.ts';
 
 /** The most connections that have a request of each kind in flight. */
 export const REQUESTS_MAX = { 'waiting read': 64, API: 64, metrics: 8 } as const;
-export type RequestKind = keyof typeof REQUESTS_MAX;
+export type RequestKind = keyof typeof REQUESTS_MAX | 'actor';
+/** Besides those for the callers of keyed actors. */
 export const CONNECTIONS_MAX = 160;
+/** What an ask or a send takes while it waits, with its connection and without its body. */
+export const ACTOR_REQUEST_BYTES = 32 * KIB;
+
+/** The part of the `memory` setting that asks and sends may take. */
+export const actorBytesOf = (memory: number): number => Math.floor(memory / 8);
+export const isActorRequest = (url: string): boolean =>
+  /^\/api\/v1\/plugins\/[^/?]+\/actor\/(ask|send)\/?(\?|$)/.test(url);
+
 /**
  * A connection with more pipelined requests than this is closed. One socket read can hold thousands of requests, and
  * each would render all metrics. Real scrapers send one at a time.
@@ -28,14 +38,26 @@ const keyOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remo
 export class Connections {
   /** The least recently used first. */
   readonly #open = new Map<string, Connection>();
+  readonly #serving = new Map<RequestKind | null, Set<Connection>>();
+  readonly limits: Readonly<Record<RequestKind, number>>;
 
-  /** @param socket has `proxiedAddress` if a PROXY header has named its client. */
-  accept(socket: Socket & { proxiedAddress?: string }): void {
-    if (this.#open.size >= CONNECTIONS_MAX) this.#makeRoom();
+  constructor(memory = 0) {
+    // Twice as many callers as fit into the memory, so that further ones get a response and keep their connections.
+    this.limits = { ...REQUESTS_MAX, actor: Math.floor((2 * actorBytesOf(memory)) / ACTOR_REQUEST_BYTES) };
+  }
+
+  /** Returns the number of connections. `socket` has `proxiedAddress` if a PROXY header has named its client. */
+  accept(socket: Socket & { proxiedAddress?: string }): number {
+    if (this.#open.size >= CONNECTIONS_MAX + this.limits.actor) this.#makeRoom();
     const key = keyOf(socket);
     this.#open.get(key)?.socket.destroy();
-    this.#open.set(key, { socket, address: socket.proxiedAddress ?? socket.remoteAddress, requests: new Map() });
-    socket.once('close', () => this.#open.get(key)?.socket === socket && this.#open.delete(key));
+    const connection = { socket, address: socket.proxiedAddress ?? socket.remoteAddress, requests: new Map() };
+    this.#open.set(key, connection);
+    socket.once('close', () => {
+      if (this.#open.get(key) === connection) this.#open.delete(key);
+      for (const serving of this.#serving.values()) serving.delete(connection);
+    });
+    return this.#open.size;
   }
 
   /** Counts a request as in flight. A connection that exceeds the pipeline limit is closed. */
@@ -51,18 +73,19 @@ export class Connections {
       return 'closed';
     }
     this.#open.delete(key);
-    const isFull = kind !== null && this.#countServing(kind) >= REQUESTS_MAX[kind];
     this.#open.set(key, connection);
+    const serving = this.#serving.get(kind) ?? new Set();
+    const isFull = kind !== null && !serving.has(connection) && serving.size >= this.limits[kind];
+    if (!isFull) this.#serving.set(kind, serving.add(connection));
     connection.requests.set(response, isFull ? null : kind);
-    response.once('close', () => connection.requests.delete(response));
+    response.once('close', () => {
+      connection.requests.delete(response);
+      if (![...connection.requests.values()].includes(kind)) serving.delete(connection);
+    });
     return isFull ? 'full' : 'admitted';
   }
 
-  #countServing(kind: RequestKind): number {
-    return [...this.#open.values()].filter(({ requests }) => [...requests.values()].includes(kind)).length;
-  }
-
-  /** Closes a connection that is idle or has not finished its request line, of the address that has the most of them. */
+  /** Closes a connection that is idle or has not finished its request line. Of the oldest ones, its address has the most. */
   #makeRoom(): void {
     const spareByAddress = new Map<string | undefined, string[]>();
     let most: string[] = [];
@@ -71,6 +94,7 @@ export class Connections {
       const spare = spareByAddress.get(address) ?? [];
       spareByAddress.set(address, spare);
       if (spare.push(key) > most.length) most = spare;
+      if (most.length + spareByAddress.size > CONNECTIONS_MAX) break;
     }
     const [oldest = ''] = most;
     this.#open.get(oldest)?.socket.destroy();

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Socket } from 'node:net';
-import { HTTP_HEADER_BYTES_MAX } from '../model/limits.ts';
-import { Connections, REQUESTS_MAX, type RequestKind } from './connections.ts';
+import { HTTP_HEADER_BYTES_MAX, KIB } from '../model/limits.ts';
+import { Connections, isActorRequest, type RequestKind } from './connections.ts';
 import { type Metric, shardMetrics } from './metrics.ts';
 import { PROMETHEUS_TYPE } from './prometheus-text.ts';
 import type { Services } from './services.ts';
@@ -32,6 +32,8 @@ export interface AdminOptions {
   /** The setting that errors name. Default: `admin.port`. */
   readonly setting?: string;
   readonly services?: Services;
+  /** The node's setting, on a port that serves the callers of keyed actors. */
+  readonly memory?: number;
   /** Creates an HTTPS server to use instead of an HTTP server. */
   readonly secure?: ((options: ServerOptions) => Server) | undefined;
   /** Puts the reading of PROXY and forwarding headers in front of the server's handlers. */
@@ -137,8 +139,11 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
   // Node would silently drop the last of many headers, which are those of the proxy.
   server.maxHeadersCount = 0;
   server.setTimeout(REQUEST_MS_MAX);
-  const connections = new Connections();
-  server.on('connection', (socket: Socket) => connections.accept(socket));
+  const connections = new Connections(options.memory);
+  server.on('connection', (socket: Socket) => {
+    // Unfinished headers take memory before any login, so on a crowded port the further connections get a lower limit.
+    Object.assign(server, { maxHeaderSize: connections.accept(socket) > 1_000 ? 8 * KIB : HTTP_HEADER_BYTES_MAX });
+  });
   server.on(secure ? 'secureConnection' : 'connection', readInPieces);
   behindProxy?.(server);
   server.on('request', (request, response) => {
@@ -148,7 +153,8 @@ export async function startAdmin(options: AdminOptions): Promise<Admin> {
     const app = services?.serves(request) ? services : undefined;
     const kind = kindOf(request, app !== undefined);
     const admission = connections.admit(request, response, kind);
-    if (admission === 'full') refuseAsOverloaded(request, response, kind as RequestKind);
+    if (admission === 'full')
+      refuseAsOverloaded(request, response, `${connections.limits[kind as RequestKind]} ${kind}`);
     if (admission !== 'admitted') return;
     if (app) request.socket.setTimeout(API_MS_MAX);
     (app?.handle(request, response) ?? respond(request, response, view, () => scrape(request))).catch(
@@ -199,13 +205,13 @@ function watchBody(request: IncomingMessage): void {
 function kindOf({ url = '' }: IncomingMessage, isApi: boolean): RequestKind | null {
   const [path = ''] = url.split('?', 1);
   if (!isApi) return path === '/metrics' ? 'metrics' : null;
-  if (/\/actor\/ask\/?$/.test(path)) return 'waiting read';
+  if (isActorRequest(url)) return 'actor';
   return Number(new URLSearchParams(url.slice(path.length)).get('waitMs')) > 0 ? 'waiting read' : 'API';
 }
 
 /** The body has the error formats of both the API and the schema registry. */
-function refuseAsOverloaded(request: IncomingMessage, response: ServerResponse, kind: RequestKind): void {
-  const message = `the admin port is serving ${REQUESTS_MAX[kind]} ${kind} requests, which is its limit; retry shortly`;
+function refuseAsOverloaded(request: IncomingMessage, response: ServerResponse, limit: string): void {
+  const message = `the admin port is serving ${limit} requests, which is its limit; retry shortly`;
   response.setHeader('retry-after', 1).setHeader('connection', 'close');
   send(request, response, json(503, { error: { code: 'OVERLOADED', message }, error_code: 503, message }));
 }
@@ -264,7 +270,9 @@ function rejectMalformed(error: Pick<NodeJS.ErrnoException, 'code'>, socket: Soc
 }
 
 async function listening(server: Server, { host, port, setting = 'admin.port' }: AdminOptions): Promise<AddressInfo> {
-  await once(server.listen({ host, port, exclusive: true }), 'listening').catch((error: NodeJS.ErrnoException) => {
+  // The backlog is for thousands of callers that connect at once.
+  server.listen({ host, port, exclusive: true, backlog: 4_096 });
+  await once(server, 'listening').catch((error: NodeJS.ErrnoException) => {
     const why =
       error.code === 'EADDRINUSE'
         ? `the port is in use; stop the other process or change ${setting}`

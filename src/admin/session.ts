@@ -10,15 +10,17 @@ import type { Producer } from '../client/producer/producer.ts';
 import { ignore } from '../client/wait.ts';
 import type { Action, Principal, Resource } from '../model/access/access.ts';
 import { type Budget, Usage } from '../model/budgets/usage.ts';
+import { KIB } from '../model/limits.ts';
 import type { Topic } from '../model/topics/topic.ts';
 import type { ReplyOf, Request } from '../requests/request.ts';
 import { type AdminHost, Broker, nullIfRefused } from './broker.ts';
-import { REQUESTS_MAX } from './connections.ts';
+import { ACTOR_REQUEST_BYTES, actorBytesOf, REQUESTS_MAX } from './connections.ts';
 
 const IDLE_MS_MAX = 10_000;
 const IDLE_CLIENTS_MAX = 16;
 /** More only while requests use them. */
 const SHARED_CLIENTS_MAX = 64;
+const SHARED_CLIENT_BYTES = 128 * KIB;
 
 const PLACES = {
   httpRequests: { name: 'httpRequests', size: REQUESTS_MAX.API },
@@ -39,7 +41,7 @@ interface Shared {
 export class ClientPool {
   readonly host: AdminHost;
   /** The requests that each user has in progress. */
-  readonly places = { httpRequests: new Usage(), waitingReads: new Usage() };
+  readonly places = { httpRequests: new Usage(), waitingReads: new Usage(), actorRequests: new Usage() };
   readonly #idle = new Map<Client, { caller: string; timer: NodeJS.Timeout }>();
   /** By caller, the least recently used first. */
   readonly #shared = new Map<string, Shared>();
@@ -47,6 +49,10 @@ export class ClientPool {
 
   constructor(host: AdminHost) {
     this.host = host;
+  }
+
+  get sharedBytes(): number {
+    return this.#shared.size * SHARED_CLIENT_BYTES;
   }
 
   async take(principal: Principal): Promise<Client> {
@@ -162,25 +168,34 @@ export class Session {
     throw CallboardError.from(denied);
   }
 
-  hasPlace(kind: keyof typeof PLACES): boolean {
-    const allowance = this.#pool.host.security.allowance(this.principal);
-    return this.#pool.places[kind].check(allowance, 1, PLACES[kind]) === null;
-  }
-
   /**
    * Counts the request against the caller's share of the admin port until the session ends, in place of any earlier kind.
    * @throws CallboardError if the caller has its share of such requests in progress.
    */
   takePlace(kind: keyof typeof PLACES): void {
+    this.#take(PLACES[kind], 1);
+  }
+
+  /** Like {@link takePlace}, for an ask or a send, which count by their memory. The content is copied on its way. */
+  takeActorMemory(contentBytes: number): void {
+    const size = actorBytesOf(this.#pool.host.settings.memory);
+    this.#take({ name: 'actorRequests', size: size - this.#pool.sharedBytes }, ACTOR_REQUEST_BYTES + 2 * contentBytes);
+  }
+
+  #take(budget: Budget & { readonly name: keyof ClientPool['places'] }, amount: number): void {
     if (this.#ended) return;
-    const usage = this.#pool.places[kind];
+    const usage = this.#pool.places[budget.name];
     const allowance = this.#pool.host.security.allowance(this.principal);
     this.#leavePlace();
-    const exceeded = usage.check(allowance, 1, PLACES[kind]);
+    const exceeded = usage.check(allowance, amount, budget);
     if (exceeded !== null) throw CallboardError.from(exceeded);
-    usage.add(allowance?.user, 1);
+    if (budget.name === 'actorRequests' && usage.total + amount > budget.size)
+      throw new CallboardError('OVERLOADED', 'too many requests to actors are waiting; retry, or raise memory');
+    // The callers without a share count toward the total.
+    const user = allowance?.user ?? '';
+    usage.add(user, amount);
     this.#leavePlace = () => {
-      usage.add(allowance?.user, -1);
+      usage.add(user, -amount);
       this.#leavePlace = () => {};
     };
   }

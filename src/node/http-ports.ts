@@ -48,7 +48,7 @@ export async function openHttpPorts(
     host: settings['admin.host'],
     view: isClustered(settings) ? { ...view, outOfSync: inSyncCheckOf(host) } : view,
   };
-  const admin = await startAdmin({ ...shared, port: settings['admin.port'], services });
+  const admin = await startAdmin({ ...shared, port: settings['admin.port'], services, memory: settings.memory });
   const port = managementPortOf(settings, listeners);
   const setting = 'amqp.managementPort';
   let management: Admin | undefined;

@@ -13,7 +13,7 @@ import { type Api, type Bytes, exactly, flag } from '../api.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
 import { PAGE } from '../lists.ts';
-import { WaitingAsks } from '../waiting-asks.ts';
+import type { Session } from '../session.ts';
 
 const READING_MS_MAX = 20_000;
 /** The server ends a request that is silent for a minute. */
@@ -31,7 +31,8 @@ const MESSAGE = {
   },
 } as const;
 
-function messageOf({ body, headers }: FastifyRequest) {
+function messageOf({ body, headers, url, raw }: FastifyRequest, session: Session) {
+  session.takeActorMemory(((body as Buffer | undefined)?.length ?? 0) + url.length + raw.rawHeaders.join().length);
   const { 'idempotency-key': id, 'content-type': type } = headers;
   return {
     value: (body as Buffer | undefined)?.length ? body : null,
@@ -157,12 +158,11 @@ export function actorRoutes(api: Api): void {
     },
   );
 
-  const asks = new WaitingAsks();
   api.post(
     '/plugins/:name/actor/send',
     { ...MESSAGE, summary: 'Send a message to a keyed actor', query: KEY, status: 202 },
     async ({ session, params, query, request, reply }): Promise<void> => {
-      const { value, options } = messageOf(request);
+      const { value, options } = messageOf(request, session);
       session.require('write', { type: 'topic', name: actorTopicsOf(params.name).inbox });
       await session
         .withSharedClient((client) => client.actors(params.name).send(query.key, value, options))
@@ -184,25 +184,19 @@ export function actorRoutes(api: Api): void {
           description: 'How long to wait for the reply.',
         }),
         replyTo: Type.Optional(
-          Type.String({ description: 'A private reply topic, plugin.NAME.inbox.reply.ANYTHING.' }),
+          Type.String({ description: 'A topic to store the reply in, plugin.NAME.inbox.reply.ANYTHING.' }),
         ),
       },
     },
     async ({ session, params, query, request, reply }): Promise<Bytes> => {
-      const { value, options } = messageOf(request);
+      const { value, options } = messageOf(request, session);
       const topics = actorTopicsOf(params.name);
       session.require('write', { type: 'topic', name: topics.inbox });
-      const replyTo = query.replyTo ?? topics.reply;
-      session.require('read', { type: 'topic', name: replyTo });
-      const limits = { ...options, replyTo, timeoutMs: query.waitMs };
-      const answer = await asks
-        .run(session, `${params.name} ${query.key}`, (displaced) =>
-          session.withSharedClient((client, ended) =>
-            client
-              .actors(params.name)
-              .ask(query.key, value, { ...limits, signal: AbortSignal.any([displaced, ended]) }),
-          ),
-        )
+      const { replyTo, waitMs: timeoutMs } = query;
+      session.require('read', { type: 'topic', name: replyTo ?? topics.reply });
+      const limits = { ...options, ...(replyTo !== undefined && { replyTo }), timeoutMs };
+      const answer = await session
+        .withSharedClient((client, signal) => client.actors(params.name).ask(query.key, value, { ...limits, signal }))
         .catch(failing(reply, 422));
       if (answer.header(REPLY_REPEATED) !== undefined) reply.header(REPEATED_HEADER, 'true');
       const bytes = answer.value ?? Buffer.alloc(0);

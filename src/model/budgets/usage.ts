@@ -84,6 +84,10 @@ export class Usage {
   readonly #byUser = new Map<string, number>();
   #total = 0;
 
+  get total(): number {
+    return this.#total;
+  }
+
   of(user: string | undefined): number {
     return user === undefined ? 0 : (this.#byUser.get(user) ?? 0);
   }

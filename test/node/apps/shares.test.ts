@@ -259,6 +259,7 @@ const FILLERS: Record<SharedBudgetName, Record<string, Filler> | string> = {
     }),
   },
   httpRequests: { '': pendingRequests('POST', '/topics', '/login', /may have \d+ HTTP requests/) },
+  actorRequests: 'It needs a plugin; see test/node/plugins/http-callers.test.ts.',
   waitingReads: {
     '': pendingRequests(
       'GET',

@@ -111,17 +111,12 @@ test('each outcome of an ask over HTTP has its own status', async (t) => {
   t.is((await http('POST actor/ask?key=web', 'x'.repeat(2 ** 20 + 1))).status, 413);
 });
 
-test('the asks for a stuck key give up their places to those for other keys', async (t) => {
+test('the asks for a stuck key do not hold up those for other keys', async (t) => {
   await sums.send('stuck', 'hang');
-  const waiting = Array.from({ length: 56 }, () => outcomeOf(http('POST actor/ask?key=stuck', '1')));
-  await until(async () => (await sums.state('stuck'))?.waiting === 57);
-  t.is(await outcomeOf(http('POST actor/ask?key=stuck', '1')), '503 OVERLOADED');
+  const waiting = Array.from({ length: 70 }, () => outcomeOf(http('POST actor/ask?key=stuck', '1')));
+  await until(async () => (await sums.state('stuck'))?.waiting === 71);
   t.is(await outcomeOf(http('POST actor/ask?key=other', 'release')), '200');
-  const outcomes = await Promise.all(waiting);
-  t.deepEqual(
-    outcomes.filter((outcome) => !outcome.startsWith('200')),
-    ['504 TIMED_OUT'],
-  );
+  t.true((await Promise.all(waiting)).every((outcome) => outcome.startsWith('200')));
   for (const key of ['stuck', 'other']) await sums.delete(key);
   t.regex((await cli('delete', 'sums', 'other', '--yes')).text, /^Nothing was changed/);
 });

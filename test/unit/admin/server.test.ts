@@ -243,3 +243,15 @@ test('pipelined requests wait while the client is not reading responses', async 
   for await (const chunk of socket.setEncoding('latin1')) answers += String(chunk).split('HTTP/1.1 ').length - 1;
   t.is(answers, 5);
 });
+
+test('the memory setting makes room for further connections, whose headers must be shorter', async (t) => {
+  const view = { unready: () => null, metrics: () => [] };
+  const admin = await startAdmin({ host: '127.0.0.1', port: 0, view, memory: 2 ** 30 });
+  t.teardown(() => admin.close());
+  const headers = { long: 'x'.repeat(10_000), connection: 'close' };
+  const status = async () => (await fetch(`http://127.0.0.1:${admin.port}/health/live`, { headers })).status;
+  t.is(await status(), 200);
+  const answered = await crowd(t, admin.port, 1_010, 'GET /health/live HTTP/1.1\r\nhost: x\r\n\r\n');
+  await until('all are answered', () => answered.length === 1_010);
+  t.is(await status(), 431);
+});
