@@ -6,19 +6,21 @@ import { Wire } from '../../support/kafka/wire.ts';
 import { startCluster } from '../../support/start.ts';
 import { until } from '../../support/until.ts';
 
+// The wait for slots must not count toward the test's timeout.
+const cluster = await startCluster();
+
 test('mailboxes follow their leaders, and a former leader hands its replies over', async (t) => {
   t.timeout(120_000);
-  const cluster = await startCluster();
   const client = await connect(cluster.servers, { onStatus() {} });
   t.teardown(async () => {
-    await client.close({ signal: AbortSignal.abort() }).catch(() => {});
+    await Promise.allSettled([client.close({ signal: AbortSignal.abort() })]);
     await cluster.stop();
   });
   const admin = client.admin();
   /** A mailbox is on the same node as a group of its name. */
   const leaderOf = async (mailbox: string): Promise<number> => {
     const wire = await Wire.connect(Number(cluster.node(1).broker.split(':')[1]));
-    const found = await wire.request(findCoordinator, 0, { key: mailbox } as never).finally(() => wire.close());
+    const found = await wire.request(findCoordinator, 0, { key: mailbox } as never).finally(() => wire.end());
     return Math.max(0, found?.nodeId ?? 0);
   };
 

@@ -5,13 +5,13 @@
 
 import { connect, type Socket } from 'node:net';
 import test from 'ava';
-import { CONNECTIONS_MAX } from '../../../src/admin/connections.ts';
+import { CONNECTIONS_MAX, Connections } from '../../../src/admin/connections.ts';
+import { MIB } from '../../../src/model/limits.ts';
 import { attacks, type Bounds, SMALL, targetOf } from '../../support/attacks/target.ts';
 import { sized } from '../../support/long.ts';
 
 const target = targetOf(test);
 const LINE = 'GET /health/live HTTP/1.1\r\nhost: x\r\n';
-/** The admin server's connection limit. */
 /** The admin server's timeout for a complete request header. */
 const HEADER_MS_MAX = 5_000;
 const KIB_64 = 'x'.repeat(65_536);
@@ -146,7 +146,9 @@ test.serial(
 
 test.serial(
   'many idle or slow connections time out, and the port recovers',
-  attacks(target, SMALL, async (t, { node: { adminPort } }) => {
+  // The port keeps about 3,200 connections on this node, which take 60 MiB.
+  attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { node: { adminPort }, memoryMib }) => {
+    const limit = CONNECTIONS_MAX + new Connections(memoryMib * MIB).limits.actor;
     const connections = Array.from({ length: sized(2 * CONNECTIONS_MAX, 5_000) }, () => new HttpClient(adminPort));
     const began = performance.now();
     const slow = connections.map((caller, number) => {
@@ -167,7 +169,7 @@ test.serial(
     const taken = connections.filter(({ text }) => text.startsWith('HTTP/1.1 408 ')).length;
     const generations = 1 + Math.floor(tookMs / HEADER_MS_MAX);
     t.true(
-      taken > 0 && taken <= generations * CONNECTIONS_MAX,
+      taken > 0 && taken <= generations * limit,
       `${taken} of ${connections.length} were accepted in ${tookMs} ms`,
     );
     t.log(`${taken} were accepted in ${tookMs.toFixed(0)} ms`);

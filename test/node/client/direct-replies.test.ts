@@ -6,7 +6,7 @@ import { MIB } from '../../../src/model/limits.ts';
 import { PASSWORD, secureNode } from '../../support/secure-node.ts';
 import { until } from '../../support/until.ts';
 
-const { node, tls, admin, open, addUser, stop } = await secureNode({ 'limits.frameBytes': 2 * MIB });
+const { node, tls, admin, open, addUser, stop } = await secureNode({ 'mqtt.port': 0, 'limits.frameBytes': 2 * MIB });
 test.after.always(stop);
 
 /** Creates the topics, and returns a caller and a responder that have only the documented rights. */

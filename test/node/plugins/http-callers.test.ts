@@ -89,3 +89,7 @@ test('asks beyond the memory get 503, while other users and other routes still w
   t.deepEqual([...new Set(outcomes.map((outcome) => outcome.slice(0, 3)))], ['503', '200']);
   t.is(await post('ann', 'ask', 'stuck', 'again'), '200 again');
 });
+
+test('no reply of those asks is in the shared topic', async (t) => {
+  t.like(await client.admin().offsets('plugin.echo.inbox.reply', 'end'), [{ offset: 0 }]);
+});

@@ -23,7 +23,7 @@ function setUp(budgetBytes = 8 * MIB) {
       context.count = (_name, by) => {
         state.dropped += by;
       };
-      return makeReplies(context, key, { metadata, replyBudget });
+      return makeReplies(context as never, key, { metadata, replyBudget });
     },
     supervision: { directive: 'stop', crashesMax: 0, windowMs: 1, backoffMs: [1, 1] },
     place: () => 0,
