@@ -42,8 +42,8 @@ export class Connections {
   readonly limits: Readonly<Record<RequestKind, number>>;
 
   constructor(memory = 0) {
-    // Twice as many callers as fit into the memory, so that further ones get a response and keep their connections.
-    this.limits = { ...REQUESTS_MAX, actor: Math.floor((2 * actorBytesOf(memory)) / ACTOR_REQUEST_BYTES) };
+    // Half as many callers again as fit into the memory, so that further ones get a response and keep their connections.
+    this.limits = { ...REQUESTS_MAX, actor: Math.floor((1.5 * actorBytesOf(memory)) / ACTOR_REQUEST_BYTES) };
   }
 
   /** Returns the number of connections. `socket` has `proxiedAddress` if a PROXY header has named its client. */

@@ -5,8 +5,6 @@ import type { RecordHeader } from '../records/record.ts';
 /** The header of a request that names its caller's mailbox. A responder that does not know it uses `reply-to`. */
 export const REPLY_MAILBOX = 'reply-mailbox';
 
-export const isMailbox = (text: string): boolean => /^[0-9a-f]{32}$/.test(text);
-
 /** The most replies in one call. */
 export const REPLIES_MAX = 1_000;
 
@@ -15,7 +13,7 @@ export const topicTagOf = (topic: string): string => fnv1a(topic).toString(16).p
 
 /** Whether the reply to a request with these headers goes to the mailbox. */
 export const isMailboxFor = (text: string, replyTo: string): boolean =>
-  isMailbox(text) && text.endsWith(topicTagOf(replyTo));
+  /^[0-9a-f]{32}$/.test(text) && text.endsWith(topicTagOf(replyTo));
 
 /** Part of the storage format, because a logged commit holds its replies. */
 export interface DirectReply {

@@ -7,7 +7,7 @@ import { isInbox } from '../../model/components/keyed-actors.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { DeadLetterReason } from '../../model/queues/queue.ts';
-import { type DirectReply, isMailbox, REPLY_MAILBOX } from '../../model/replies.ts';
+import { type DirectReply, isMailboxFor, REPLY_MAILBOX } from '../../model/replies.ts';
 import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../records/properties.ts';
 import type { RecordHeader } from '../../records/record.ts';
@@ -140,7 +140,7 @@ export class Outputs {
     if (isRefused) headers.push(textHeader(REPLY_REFUSED, 'true'));
     if (isRepeated) headers.push(textHeader(REPLY_REPEATED, 'true'));
     const [mailbox, topic] = [request.header(REPLY_MAILBOX) ?? '', this.#tools.topics.reply];
-    if (isMailbox(mailbox) && request.header(PROPERTY.replyTo) === topic)
+    if (isMailboxFor(mailbox, topic) && request.header(PROPERTY.replyTo) === topic)
       return this.#ifFits({ topic, mailbox, value, headers });
     const recipient = await this.#recipientOf(request, key);
     return recipient && { ...recipient, value, headers, timestamp: this.#tools.clock.now() };

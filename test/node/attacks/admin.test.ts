@@ -146,8 +146,7 @@ test.serial(
 
 test.serial(
   'many idle or slow connections time out, and the port recovers',
-  // The port keeps about 3,200 connections on this node, which take 60 MiB.
-  attacks(target, { peakMib: 96, leftMib: 96 }, async (t, { node: { adminPort }, memoryMib }) => {
+  attacks(target, SMALL, async (t, { node: { adminPort }, memoryMib }) => {
     const limit = CONNECTIONS_MAX + new Connections(memoryMib * MIB).limits.actor;
     const connections = Array.from({ length: sized(2 * CONNECTIONS_MAX, 5_000) }, () => new HttpClient(adminPort));
     const began = performance.now();

@@ -45,7 +45,7 @@ test('a caller that has its reply finds the new state, and the offset that belon
     t.is(await ask('a'), count);
     t.is(await stateOf('a'), count);
     const { partitions } = await admin.describeGroup('plugin.tally');
-    t.deepEqual([...new Set(partitions.map(({ lag }) => lag?.messages))], [0]);
+    for (const { lag } of partitions) t.like(lag, { messages: 0 });
   }
 });
 
