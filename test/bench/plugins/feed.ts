@@ -18,9 +18,9 @@ const VALUE = Buffer.alloc(100, 'x');
 const ROUND_MS_MAX = 600_000;
 
 /** Starts a node with a plugin of the folder `programs`, and its topics. */
-export async function startProgram(name: string): Promise<TestNode> {
+export async function startProgram(name: string, shards: number | 'default' = 'default'): Promise<TestNode> {
   const file = fileURLToPath(new URL(`./programs/${name}.ts`, import.meta.url));
-  const node = await TestNode.start({ shards: 'default', flags: ['--plugins', file] });
+  const node = await TestNode.start({ shards, flags: ['--plugins', file] });
   await using client = await connect({ server: node.server });
   await client.admin().createTopic('events', { partitions: PARTITIONS });
   await client.admin().createTopic('counts', { partitions: 1 });
