@@ -263,7 +263,7 @@ export class Dispatcher {
     this.#payloads.read(moving, (records) => {
       if (!records.ok) return this.#failed(target, records.fault);
       assert(records.value.count === moving.length, 'a move must have one record for each of its messages');
-      const bytes = records.value.finish(crc32c, { producer });
+      const bytes = records.value.finish(crc32c, { producer, isOnly: true });
       if (settings.timestamps === 'append') stampTime(bytes, Math.floor(context.now()), crc32c);
       tenure.whenCommitted(() =>
         tenure.ask<'appended'>(partition, { type: 'append', acks: 'all', bytes }, (appended) => {

@@ -9,6 +9,7 @@ import { TIMESTAMP_HEADER } from '../../src/model/queues/schedule.ts';
 import { eraseWithinMsOf, isRoundDue, ROUND_MS_MIN } from '../../src/model/topics/erasure.ts';
 import { BATCH_HEADER_BYTES, batchesIn } from '../../src/records/batch.ts';
 import { BatchBuilder } from '../../src/records/batch-builder.ts';
+import { allocate, copyOf } from '../../src/records/payload.ts';
 import { headerNumber } from '../../src/records/properties.ts';
 import { Records } from '../../src/records/record.ts';
 import type { Tenure } from './tenure.ts';
@@ -56,15 +57,14 @@ export class PayloadLog {
 
   #read(entries: readonly DueEntry[], asStored: boolean, then: (records: Result<BatchBuilder>) => void): void {
     const runs = runsOf(entries);
-    const found = new Map<number, Payload>();
+    const assembly = new Assembly(entries, asStored);
     let readers = PARALLEL_READS;
     let failure: Fault | null = null;
     const readNext = (error: Fault | null): void => {
       failure ??= error;
       const run = failure === null ? runs.shift() : undefined;
-      if (run !== undefined) this.#readRun(run, found, readNext);
-      else if (--readers === 0)
-        then(failure === null ? ok(this.#assemble(entries, found, asStored)) : { ok: false, fault: failure });
+      if (run !== undefined) this.#readRun(run, assembly, readNext);
+      else if (--readers === 0) then(failure === null ? ok(assembly.builder) : { ok: false, fault: failure });
     };
     for (let reader = 0; reader < PARALLEL_READS; reader++) readNext(null);
   }
@@ -145,34 +145,60 @@ export class PayloadLog {
   }
 
   /** @param run entries in offset order. */
-  #readRun(run: readonly DueEntry[], found: Map<number, Payload>, then: (error: Fault | null) => void): void {
+  #readRun(run: readonly DueEntry[], assembly: Assembly, then: (error: Fault | null) => void): void {
     const { offset } = run[0] as DueEntry;
-    const bytesMax = run.reduce((sum, { size }) => sum + size + BATCH_HEADER_BYTES, 0);
+    const bytesMax = totalSize(run) + run.length * BATCH_HEADER_BYTES;
     this.#tenure.ask<'records'>(this.#partition, { type: 'read', offset: id(offset), bytesMax }, (read) => {
       if (!read.ok && read.fault.code !== 'OFFSET_OUT_OF_RANGE') return then(read.fault);
-      const count = read.ok ? extract(read.value.bytes, run, found) : 0;
+      const now = Math.floor(this.#tenure.services.context.now());
+      const count = read.ok ? extract(read.value.bytes, run, (record) => assembly.take(record, now)) : 0;
       // A listing can race with the deletion of a payload that was just delivered or relocated.
       if (count === 0) then(fault('UNAVAILABLE', `payload ${offset} of partition ${this.#partition} is not readable`));
-      else if (count < run.length) this.#readRun(run.slice(count), found, then);
+      else if (count < run.length) this.#readRun(run.slice(count), assembly, then);
       else then(null);
     });
   }
+}
 
-  #assemble(entries: readonly DueEntry[], found: ReadonlyMap<number, Payload>, asStored: boolean): BatchBuilder {
-    const builder = new BatchBuilder();
-    const now = Math.floor(this.#tenure.services.context.now());
-    for (const { offset } of entries) {
-      const { key, value, headers } = found.get(offset) as Payload;
-      const timestamp = asStored ? undefined : headerNumber(headers, TIMESTAMP_HEADER);
-      const kept = timestamp === undefined ? headers : headers.filter((header) => header.key !== TIMESTAMP_HEADER);
-      builder.add(timestamp ?? now, key, value, kept);
-    }
-    return builder;
+/** Builds the batch of some entries while their records are read. Only a record that arrives out of order is copied twice. */
+class Assembly {
+  readonly builder: BatchBuilder;
+  readonly #entries: readonly DueEntry[];
+  readonly #asStored: boolean;
+  /** By offset. */
+  readonly #early = new Map<number | undefined, Payload>();
+
+  constructor(entries: readonly DueEntry[], asStored: boolean) {
+    this.builder = new BatchBuilder(allocate(BATCH_HEADER_BYTES + totalSize(entries)));
+    this.#entries = entries;
+    this.#asStored = asStored;
+  }
+
+  get #nextOffset(): number | undefined {
+    return this.#entries[this.builder.count]?.offset;
+  }
+
+  take(record: Records, now: number): void {
+    if (record.offset !== this.#nextOffset) this.#early.set(record.offset, detached(record));
+    else
+      for (let next: Payload | undefined = record; next; next = this.#early.get(this.#nextOffset)) this.#add(next, now);
+  }
+
+  #add({ key, value, headers }: Payload, now: number): void {
+    const timestamp = this.#asStored ? undefined : headerNumber(headers, TIMESTAMP_HEADER);
+    const kept = timestamp === undefined ? headers : headers.filter((header) => header.key !== TIMESTAMP_HEADER);
+    this.builder.add(timestamp ?? now, key, value, kept);
   }
 }
 
 const byOffset = (one: DueEntry, other: DueEntry): number => one.offset - other.offset;
-const copyOf = (bytes: Uint8Array | null): Uint8Array | null => bytes && new Uint8Array(bytes);
+const totalSize = (entries: readonly DueEntry[]): number => entries.reduce((sum, { size }) => sum + size, 0);
+
+const detached = ({ key, value, headers }: Payload): Payload => ({
+  key: key && copyOf(key),
+  value: value && copyOf(value),
+  headers: headers.map(({ key, value }) => ({ key, value: value && copyOf(value) })),
+});
 
 function runsOf(entries: readonly DueEntry[]): DueEntry[][] {
   const runs: DueEntry[][] = [];
@@ -185,15 +211,14 @@ function runsOf(entries: readonly DueEntry[]): DueEntry[][] {
   return runs;
 }
 
-/** Copies the payloads of the run's leading entries into `found`, and returns their number. */
-function extract(bytes: Uint8Array, run: readonly DueEntry[], found: Map<number, Payload>): number {
+/** Passes the records of the run's leading entries to `take`, and returns their number. */
+function extract(bytes: Uint8Array, run: readonly DueEntry[], take: (record: Records) => void): number {
   let count = 0;
   for (const batch of batchesIn(bytes)) {
     const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
     while (count < run.length && records.next()) {
       if (records.offset !== run[count]?.offset) continue;
-      const headers = records.headers.map(({ key, value }) => ({ key, value: copyOf(value) }));
-      found.set(records.offset, { key: copyOf(records.key), value: copyOf(records.value), headers });
+      take(records);
       count++;
     }
   }
