@@ -117,8 +117,9 @@ export function buildBatch(records: readonly TimedContent[], producer: BatchProd
   const builder = new BatchBuilder(sizes.reduce((sum, size) => sum + size, BATCH_HEADER_BYTES));
   for (const { timestamp, key, value, headers } of records) builder.add(timestamp - shift, key, value, headers);
   const codec = codecOf(attributes) ?? 'none';
+  // `stampProducer` computes the checksum.
   const batch = builder.finish(
-    crc32c,
+    () => 0,
     codec === 'none' ? { isOnly: true } : { compression: { codec, compress: (body) => compress(codec, body) } },
   );
   writeInt16(batch, 21, attributes);
