@@ -5,6 +5,7 @@
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { MIB } from '../../src/model/limits.ts';
+import { collectBuffers } from '../threads/collector.ts';
 import { REASON_FD } from './limits.ts';
 
 export interface WorkerProcess<Out> {
@@ -33,13 +34,16 @@ export function startWorkerProcess<In, Out extends object>(
   receive: (message: In) => void,
   { isSealed = false, worksInBulk = false, sharesMax = 1 }: ProcessOptions = {},
 ): WorkerProcess<Out> {
-  const semiSpaceMib = worksInBulk && memoryBytes >= 512 * MIB ? 16 : 8;
+  const isLarge = memoryBytes >= 512 * MIB;
+  const semiSpaceMib = worksInBulk && isLarge ? 16 : 8;
   const output = isSealed ? 'ignore' : 2;
   const child = fork(fileURLToPath(module), [String(memoryBytes)], {
     // V8 must collect garbage well before the process reaches its limit.
     execArgv: [
       `--max-old-space-size=${Math.floor((sharesMax * memoryBytes) / MIB / 2)}`,
       `--max-semi-space-size=${semiSpaceMib}`,
+      // Buffers count towards the limit that starts a full collection, and a small heap's is reached every few megabytes.
+      ...(isLarge ? ['--initial-old-space-size=64'] : []),
       ...(sharesMax > 1 ? ['--heap-growing-percent=100'] : []),
     ],
     serialization: 'advanced',
@@ -53,7 +57,7 @@ export function startWorkerProcess<In, Out extends object>(
     reason ??= why;
     child.kill('SIGKILL');
   };
-  child.on('message', (message) => receive(message as In));
+  child.on('message', (message) => receive(message as In)).on('message', collectBuffers);
   child.on('error', (error) => kill(error.message));
   // Without free file descriptors, the child has no streams.
   child.stdio?.[REASON_FD]?.on('data', (text) => kill(String(text))).on('error', (error: Error) => kill(error.message));

@@ -58,20 +58,20 @@ export function limitYoungGeneration(bytesMax: number): void {
 
 /** V8 starts a full collection when a thread's buffers have grown by 64 MiB, and some outlive one minor collection. */
 const BUFFER_GROWTH_BYTES_MAX = 16 * MIB;
-const BUFFER_CHECK_MS = 1;
 
 /**
  * Returns a function to call between two pieces of work. It starts a minor collection whenever the thread's buffers have
  * grown. Large messages fill buffers but hardly any heap, so V8 would leave those to full collections, whose cost
  * depends on everything else in the heap.
+ * @param checkMs the least time between two checks, which take about 5 µs each.
  */
-export function buffersCollector(): () => void {
+export function buffersCollector(checkMs = 1): () => void {
   let checkAt = 0;
   let leastBytes = Number.POSITIVE_INFINITY;
   return () => {
     const now = performance.now();
     if (now < checkAt) return;
-    checkAt = now + BUFFER_CHECK_MS;
+    checkAt = now + checkMs;
     const bytes = bufferBytes();
     leastBytes = Math.min(leastBytes, bytes);
     if (bytes - leastBytes < BUFFER_GROWTH_BYTES_MAX) return;
@@ -80,3 +80,15 @@ export function buffersCollector(): () => void {
     collector()({ type: 'minor' });
   };
 }
+
+/** A pipe between processes fills buffers more slowly than a shard does. */
+const PIPE_CHECK_MS = 5;
+let collectOwn: (() => void) | undefined;
+
+/** Declares that this thread belongs to the broker, and not to an application that embeds it. */
+export function ownThread(): void {
+  collectOwn ??= buffersCollector(PIPE_CHECK_MS);
+}
+
+/** Call it after a message from another process. It runs a {@link buffersCollector} if the broker owns this thread. */
+export const collectBuffers = (): void => collectOwn?.();

@@ -1,7 +1,7 @@
 /** V8 settings for processes and threads that the broker owns. They are not applied to an embedding application. */
 import * as module from 'node:module';
 import { setFlagsFromString } from 'node:v8';
-import { limitYoungGeneration } from './collector.ts';
+import { limitYoungGeneration, ownThread } from './collector.ts';
 
 const FLAGS = [
   // By default, compiler memory is freed by a low-priority background task, which leaves 10 to 20 MiB allocated after a
@@ -26,6 +26,7 @@ const YOUNG_SHARE = 1 / 15;
  * @param memory the node's setting, in bytes.
  */
 export function tuneEngine(memory: number): void {
+  ownThread();
   limitYoungGeneration(YOUNG_SHARE * memory);
   // V8 prints an error for an unknown flag, and Node 20 has no Maglev compiler.
   const hasMaglev = Number.parseInt(process.versions.node, 10) >= 22;

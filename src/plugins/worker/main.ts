@@ -9,6 +9,7 @@ import {
   saveCompiled,
   setMemoryShares,
 } from '../../../runtime/processes/limits.ts';
+import { collectBuffers, ownThread } from '../../../runtime/threads/collector.ts';
 import { type Ask, Broker } from '../broker.ts';
 import type { FromWorker, OfTenant, Suspect, ToWorker, WorkerOptions } from '../worker-protocol.ts';
 import { SYSTEM_CLOCK } from './actor.ts';
@@ -157,6 +158,8 @@ process.on('unhandledRejection', (error) => {
   // A plugin may have a listener of its own.
   else if (process.listenerCount('unhandledRejection') === 1) exitWithReason(error);
 });
+ownThread();
+process.on('message', collectBuffers);
 process.on('message', (message: OfTenant<ToWorker>) => {
   if ('time' in message) brokerTime().restore(message.time);
   if (message.type === 'load') {
