@@ -311,11 +311,14 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
 
   *#testsFor({ logs, group }: AwaitCommits): Generator<() => boolean> {
     for (const one of new Set([...this.#transactions.ending, ...this.#offsets.debtors])) {
-      const { effects, owed } = one;
+      const { effects, places, owed } = one;
       if (group !== undefined) {
         if (owed?.group === group) yield this.#offsets.awaiting(one);
-      } else if (this.#markers.isSending(one) && effects?.batches.some(([log]) => logs?.includes(log) ?? true))
-        yield () => one.effects !== effects;
+      } else if (effects !== undefined && this.#markers.isSending(one)) {
+        // The batches of a large commit are in an open transaction, and become readable with its markers.
+        const written = [...effects.batches.map(([log]) => log), ...places.keys()];
+        if (written.some((log) => logs?.includes(log) ?? true)) yield () => one.effects !== effects;
+      }
     }
   }
 
