@@ -20,6 +20,8 @@
  *   group that switches between pulling and popping skips nothing.
  * - `transactions`: Transactions are atomic with their offsets, the last written offset holds, replaced producers are
  *   fenced, and share groups miss nothing.
+ * - `logged-commits`: A plugin's state, outputs and offset take effect together, once and in order. A deposed owner
+ *   commits nothing, and no reply, group offset or backup is ahead of the records.
  * - `fetches`: A waiting fetch misses no record, and gets none of a later epoch than it named.
  * - `settings`: All nodes end with a live setting's last value.
  * - `apps`: An app at its storage limit is refused until it frees space. A second app is never refused, and neither app
@@ -44,6 +46,7 @@ import { erasure } from '../erasure/workload.ts';
 import { fetches } from '../fetches/workload.ts';
 import { fullDisks } from '../full-disks/workload.ts';
 import { jobs } from '../jobs/workload.ts';
+import { loggedCommits } from '../logged-commits/workload.ts';
 import { replacement } from '../mirror/replacement.ts';
 import { standby } from '../mirror/standby.ts';
 import { mirror } from '../mirror/workload.ts';
@@ -81,4 +84,5 @@ export const WORKLOADS: readonly ClusterWorkload[] = [
   replacement,
   rollingRestart,
   undoQueues,
+  loggedCommits,
 ];
