@@ -153,12 +153,15 @@ function toGroup(ask: CoordinatorRequest['ask'] & { readonly group: string }, se
 
 export function* endingOf(transaction: Transaction, sender: Sender): Generator<Destination> {
   const { places, groups, producer, epoch, commit, effects } = transaction;
+  // A caller that has its reply often asks again at once, and that message should share the write of these batches.
+  const isBackground = effects !== undefined && effects.replies.length > 0;
   for (const [partition, bytes] of effects?.batches ?? []) {
     const marker = {
       type: 'append',
       acks: 'all',
       bytes,
       isDecided: true,
+      isBackground,
       transaction: { id: transaction.id, joins: false },
     } as const;
     yield { log: id(partition), addressOf: partitionAddress, marker };

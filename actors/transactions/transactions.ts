@@ -64,8 +64,11 @@ const BEGIN_MS = 1_500;
 const TICK_MS = 250;
 const TIMEOUT_TICK_MS = 1_000;
 const EXPIRY_TICK_MS = 60_000;
-/** An `ended` record waits this long for a further record, because its own write could delay the next commit. */
-const QUIET_MS = 250;
+/**
+ * An `ended` record waits this long for a further record. The log has one append in flight, so a write of its own could
+ * delay the next commit, which on a slow disk comes several writes later.
+ */
+const QUIET_MS = 2_000;
 /** Limits the transactions that time out, and the ids that expire, in one check. */
 const ENDED_PER_TICK = 1_000;
 /** A request that waits longer fails with a retriable error. */
