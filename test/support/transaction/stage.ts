@@ -56,6 +56,26 @@ export class Stage {
     return this.carryOut(end(this.all, { transaction, ...who, commit, protocol }, this.world));
   }
 
+  /** A logged commit of one batch, and of an offset in one partition of topic 7. */
+  log(
+    transaction: string,
+    who: { readonly producer: number; readonly epoch: number },
+    { offset = 1, index = 0, bytes = 100 } = {},
+  ) {
+    const logged = {
+      batches: [[64, new Uint8Array(bytes)]],
+      replies: [],
+      group: 'billing',
+      offsets: [[7, index, offset]],
+    } as const;
+    return this.carryOut(end(this.all, { transaction, ...who, commit: true, protocol: 2, logged }, this.world));
+  }
+
+  /** Simulates the group's acknowledgement of all owed offsets. */
+  stored(transaction: string): void {
+    this.apply({ transaction, at: this.now, type: 'owed', group: 'billing', offsets: [] });
+  }
+
   /** Simulates the acknowledgement of all markers. */
   told(transaction: string): void {
     this.apply({ transaction, at: this.now, type: 'ended' });

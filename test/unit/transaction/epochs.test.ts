@@ -153,3 +153,33 @@ test('while memory is full, transactions wait for the oldest, which can always a
   stage.told('b');
   t.deepEqual([budget.bytes, budget.refusals], [idle, 1]);
 });
+
+test('an id is not replaced while it owes offsets', (t) => {
+  const stage = new Stage();
+  stage.all = new Transactions(new HeapBudget(1));
+  stage.log('a', writerOf(stage.open('a')));
+  stage.told('a');
+  stage.pass(1_000_000);
+  t.like(stage.open('b'), { fault: { code: 'OVERLOADED' } });
+  stage.stored('a');
+  stage.pass(120_000);
+  writerOf(stage.open('b'));
+});
+
+test('while memory is full, a logged commit is refused without effect, unless it is the only one', (t) => {
+  const budget = new HeapBudget(10_000);
+  const stage = new Stage();
+  stage.all = new Transactions(budget);
+  const [a, b] = [writerOf(stage.open('a')), writerOf(stage.open('b'))];
+  const [idle, large] = [budget.bytes, { bytes: 256 * 1_024 }];
+  t.deepEqual(stage.log('a', a, large), { wait: 'ended' });
+  t.true(budget.bytes > large.bytes);
+  const logged = stage.records.length;
+  t.like(stage.log('b', b, large), { fault: { code: 'CONCURRENT_TRANSACTIONS' } });
+  t.deepEqual(stage.log('a', a, large), { wait: 'ended' }, 'a retry needs no memory');
+  t.is(stage.records.length, logged);
+  stage.told('a');
+  t.deepEqual(stage.log('b', b, large), { wait: 'ended' });
+  stage.told('b');
+  t.is(budget.bytes, idle);
+});

@@ -34,6 +34,13 @@ class Play {
       case 'commit':
       case 'abort':
         return shown(stage.end(ID, who(first), command === 'commit', second === 'v1' ? 1 : 2));
+      case 'log': {
+        const [index, offset] = second.split(':').map(Number) as [number, number];
+        return shown(stage.log(ID, who(first), { index, offset }));
+      }
+      case 'offsets-stored':
+        stage.stored(ID);
+        return null;
       case 'markers-written':
         stage.told(ID);
         return null;
@@ -65,9 +72,12 @@ class Play {
   #print(): string[] {
     const one = this.#stage.all.get(ID);
     if (one === undefined) return ['no such id'];
-    const { producer, epoch, state, places, groups } = one;
-    const parts = [...places.keys(), ...groups];
-    return [`${state}, producer ${producer} epoch ${epoch}${parts.length > 0 ? `, with ${parts.join(' ')}` : ''}`];
+    const { producer, epoch, state, places, groups, effects, owed } = one;
+    const parts = [...places.keys(), ...groups, ...(effects?.batches.map(([log]) => `batch-for-${log}`) ?? [])];
+    const owes = owed ? `, owes ${owed.group} ${owed.offsets.map(([, ...place]) => place.join(':')).join(' ')}` : '';
+    return [
+      `${state}, producer ${producer} epoch ${epoch}${parts.length > 0 ? `, with ${parts.join(' ')}` : ''}${owes}`,
+    ];
   }
 }
 
