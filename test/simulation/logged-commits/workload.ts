@@ -150,8 +150,8 @@ class Bank {
 
   *runAndCheck(): Task {
     const run = this.#run;
-    const observers = [this.#watchLeaders(), this.#takeReplies(), this.#watchOffsets(), this.#takeCuts()];
-    yield* run.all([...this.#tasks.map((task) => task.supervise()), ...observers]);
+    const observers = [this.#watchLeaders(), this.#takeReplies(), this.#takeCuts()];
+    yield* run.all([...this.#tasks.flatMap((task) => [task.supervise(), this.#watchOffset(task)]), ...observers]);
     yield* run.all(this.#tasks.map(({ transaction }) => this.#awaitEnd(transaction)));
     const logs = new Map<PartitionId, readonly StoredEntry[]>();
     for (const log of this.#logs) logs.set(log, (yield* this.#insist((process) => process.readToEnd(log))).entries);
@@ -226,15 +226,18 @@ class Bank {
   }
 
   /** Asks the group's coordinator itself, because a client's request would wait for the commits. */
-  *#watchOffsets(): Task {
+  *#watchOffset({ transaction: task, plan }: Owners): Task {
     const run = this.#run;
-    for (; !run.stopping; yield* run.cluster.sleep(0, 400)) {
-      const { transaction: task, plan } = run.cluster.pick(this.#tasks);
-      const offset = Math.max(0, yield* this.#insist((process) => process.offsetOf(GROUP, plan.source)));
-      const log = run.cluster.pick(this.#logs);
-      const end = yield* attempt(run, new Process(run).confirmedEnd(log));
-      if (end === null) continue;
-      this.#history.sightings.push({ what: 'a lag tool', task, offset, ends: new Map([[log, end]]) });
+    const highWatermark = { type: 'find', at: 'end', uncommitted: true } as const;
+    for (let seen = 0; !run.stopping; yield* run.cluster.sleep(0, 200)) {
+      const offset = yield* this.#insist((process) => process.offsetOf(GROUP, plan.source));
+      const commit = [...this.#history.commits.values()].findLast((one) => one.task === task && one.offset === offset);
+      if (offset === seen || commit === undefined) continue;
+      seen = offset;
+      for (const log of commit.writes.keys()) {
+        const { offset: end } = yield* this.#insist((process) => process.partition<'found'>(log, highWatermark));
+        this.#history.sightings.push({ what: 'a lag tool', task, offset, ends: new Map([[log, end]]) });
+      }
       run.mark('logged-commits: offset seen by a lag tool');
     }
   }
