@@ -47,7 +47,7 @@ export const BOUNDS: Readonly<Record<OperationName, readonly number[]>> = {
   'Kafka: commit offsets': [1, 1, 1, 1, 3],
   'Kafka: join a group, without the initial delay': [2, 2, 2, 2, 4],
   'Kafka: a transaction': [4, 3, 4, 3, 6],
-  'Kafka: a transaction with offsets': [6, 5, 7, 6, 9],
+  'Kafka: a transaction with offsets': [6, 5, 6, 5, 9],
   'RocketMQ: send': [1, 0, 1, 0, 2],
   'RocketMQ: pop and acknowledge a message': [2, 0, 2, 2, 4],
   'Create a topic': [1, 1, 4, 4, 3],
@@ -60,6 +60,11 @@ export const BOUNDS: Readonly<Record<OperationName, readonly number[]>> = {
   'Jobs: add until the result': [3, 0, 3, 2, 6],
   'Jobs: the first add to a new queue': [8, 7, 19, 18, 22],
   'MQTT: QoS 1 until its ack, and then a subscription': [2, 1, 2, 1, 6],
+  'Actors: ask': [4, 3, 4, 3, 7],
+  'Actors: five asks in turn': [20, 23, 21, 17, 42],
+  'Actors: from a topic through an actor to a topic': [5, 7, 5, 7, 9],
+  'Actors: through four actors to a topic': [11, 17, 13, 15, 20],
+  'Actors: through four actors of one partition to a topic': [11, 17, 11, 13, 24],
 };
 
 /** Until a standalone node serves requests. The simulation leaves out the opening of the data folder. */

@@ -1,10 +1,11 @@
 /** Counts what an operation waits for, from the time that it gains when each write or round trip takes far longer than the rest. */
+import { ACTOR_OPERATIONS } from './actor-operations.ts';
 import { AMQP_OPERATIONS } from './amqp-operations.ts';
 import { MQTT_OPERATIONS } from './mqtt-operations.ts';
 import { REQUEST_OPERATIONS } from './request-operations.ts';
 import { type Action, Site } from './site.ts';
 
-export const OPERATIONS = { ...MQTT_OPERATIONS, ...AMQP_OPERATIONS, ...REQUEST_OPERATIONS };
+export const OPERATIONS = { ...MQTT_OPERATIONS, ...AMQP_OPERATIONS, ...REQUEST_OPERATIONS, ...ACTOR_OPERATIONS };
 export type OperationName = keyof typeof OPERATIONS;
 
 const DELAY_MS = 200;
