@@ -1,5 +1,7 @@
 /** The successive owners of one task. A replaced owner keeps running until a request fails. */
-import type { PartitionId } from '../../../src/model/ids.ts';
+import type { Cell } from '../../../runtime/kernel/cell.ts';
+import { transactionsOf } from '../../../src/core/transaction/hash.ts';
+import { id, type PartitionId } from '../../../src/model/ids.ts';
 import type { DirectReply } from '../../../src/model/replies.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import type { Run } from '../cluster/run.ts';
@@ -27,9 +29,15 @@ interface Store {
   readTo: number;
 }
 
+export function crashActor(cell: Cell | undefined): void {
+  if (cell?.context) cell.crashed(new Error('injected crash'), 'injected');
+}
+
 /** The key under which each commit stores its own offset. */
 export const POSITION = 'position';
 const FORMS: readonly Form[] = ['logged', 'logged', 'logged', 'logged', 'opened'];
+/** The share of the commits that meet a crash of their own while the faults last. */
+const INTERRUPTED = 0.2;
 
 export class Owners {
   readonly plan: Plan;
@@ -39,6 +47,8 @@ export class Owners {
   /** The number of the latest owner that has begun to open the transactional id, and of the latest that has done so. */
   #opening = 0;
   #opened = 0;
+  /** Of the latest successful commit of each form. */
+  readonly #durationMs: Record<Form, number> = { logged: 0, opened: 0, staged: 0 };
 
   constructor(run: Run, history: History, plan: Plan) {
     this.#run = run;
@@ -88,7 +98,10 @@ export class Owners {
       const { commit, changes } = this.#prepare(messages, store, { ...range, form, isDeposed: number < this.#opened });
       if (commit.isDeposed) run.mark('logged-commits: attempt of a deposed owner');
       const { producer } = session.writer;
+      const startedAt = run.now;
+      if (run.phase === 'faults' && run.random.chance(INTERRUPTED)) run.cluster.spawn(this.#interrupt(commit));
       const ends = yield* session.commit(commit);
+      this.#durationMs[form] = run.now - startedAt;
       if (session.writer.producer !== producer) run.mark('logged-commits: last epoch');
       commit.isAcknowledged = true;
       ({ offset } = commit);
@@ -96,6 +109,28 @@ export class Owners {
       if (state !== undefined) store.readTo = ends.get(state) ?? store.readTo;
       if (run.random.chance(0.6)) yield* run.cluster.sleep(0, state === undefined ? 1_200 : 200);
     }
+  }
+
+  /**
+   * Crashes the coordinator, a partition or the node of either at some moment of the commit. No record is written between
+   * the decision and the response, so the driver's crash points do not reach those steps.
+   */
+  *#interrupt({ form, writes }: Commit): Task {
+    const run = this.#run;
+    const { cluster, random } = run;
+    yield* cluster.sleep(0, Math.max(0, this.#durationMs[form]));
+    const coordinator = id<PartitionId>(transactionsOf(this.transaction));
+    const log = random.chance(0.7) ? coordinator : cluster.pick([...writes.keys()]);
+    const node = cluster.nodes.find(({ serving, metadata }) => serving && metadata?.leads(log));
+    if (node === undefined || run.stopping) return;
+    const name = `${log === coordinator ? 'transactions' : 'partition'}/${log}`;
+    cluster.trace(`fault: interrupted commit at ${name} on ${node.name}`);
+    if (random.chance(0.2)) {
+      const { shardCount } = node;
+      node.crash(cluster.pick(['process', 'power']));
+      node.start(shardCount);
+    } else for (const { router } of node.shards) crashActor(router.cells.get(name));
+    run.mark('logged-commits: interrupted commit');
   }
 
   /** Returns the group's offset, or -1. */

@@ -21,7 +21,7 @@ import type { Run } from '../cluster/run.ts';
 import type { ClusterWorkload } from '../cluster/workload.ts';
 import { Cuts } from './cuts.ts';
 import { History } from './history.ts';
-import { Owners, POSITION, type Turn } from './owners.ts';
+import { crashActor, Owners, POSITION, type Turn } from './owners.ts';
 import {
   attempt,
   batchOf,
@@ -54,6 +54,7 @@ export const loggedCommits: ClusterWorkload = {
     'logged-commits: logged commit',
     'logged-commits: opened commit',
     'logged-commits: staged commit',
+    'logged-commits: interrupted commit',
     'logged-commits: commit without a response',
     'logged-commits: attempt of a deposed owner',
     'logged-commits: restored state',
@@ -145,7 +146,7 @@ class Bank {
     for (const { bytes } of packSteps([[record]], { encode: encodeValue, decode: decodeValue, crc32c }, run.now))
       yield* this.#insist((process) => process.partition(log, { type: 'append', acks: 'all', bytes }));
     for (const { router } of run.cluster.nodes.flatMap(({ shards }) => shards))
-      router.cells.get(`transactions/${log}`)?.crashed(new Error('injected crash'), 'injected');
+      crashActor(router.cells.get(`transactions/${log}`));
   }
 
   *runAndCheck(): Task {
