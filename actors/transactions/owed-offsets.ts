@@ -78,8 +78,10 @@ export class OwedOffsets {
     this.#sent.delete(transaction);
     this.#stored.set(transaction, sent);
     const offsets = transaction.owed?.offsets.filter((one) => !sent.offsets.includes(one)) ?? [];
-    const isLatest = offsets.length === 0 || this.#due.get(transaction) === sent;
-    if (this.#onStored(transaction, { ...sent, offsets }) && isLatest) this.#due.delete(transaction);
-    else this.#timer.within(DELAY_MS);
+    const due = this.#due.get(transaction) ?? sent;
+    // Logging resumes the waiting requests, which may call `send`. A repeat could overwrite the offset of a new owner.
+    if (offsets.length === 0 || due === sent) this.#due.delete(transaction);
+    if (!this.#onStored(transaction, { ...sent, offsets })) this.#due.set(transaction, due);
+    if (this.#due.has(transaction)) this.#timer.within(DELAY_MS);
   }
 }

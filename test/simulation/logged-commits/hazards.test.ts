@@ -1,5 +1,7 @@
 /** What must wait for a logged commit that is under way, and what must erase its copy. Random faults seldom hit these moments. */
 import test, { type ExecutionContext } from 'ava';
+import type { CoordinatorRequest } from '../../../actors/coordinator/contract.ts';
+import { transactionsAddress } from '../../../actors/transactions/contract.ts';
 import { Contents } from '../../../src/backup/contents.ts';
 import type { Manifest } from '../../../src/backup/manifest.ts';
 import type { Target } from '../../../src/backup/target.ts';
@@ -29,7 +31,7 @@ function* openTask({ run }: Site, source: Source) {
     const writes = new Map([[firstOf(topic), [{ key: 'key', value: `<${++offset}>` }]]]);
     return session.commit({ form, offset, writes, replies: [{ ...CALLER, value: null, headers: [] }] });
   };
-  return { commit, process: session.process, coordinator: transactionsOf(session.transaction) };
+  return { commit, session, process: session.process, coordinator: transactionsOf(session.transaction) };
 }
 
 /** @param others the logs that must stay fast. */
@@ -70,6 +72,38 @@ test.serial('the group gets the offset after the batch is written, and a new own
     yield* new Session(process, GROUP, source).open();
     t.is(yield* process.offsetOf(GROUP, source), 1);
     t.is((yield* process.read(firstOf(output), 0)).entries.length, 1);
+  }
+  await site.finish(script());
+});
+
+test.serial('an offset is not sent again while a new owner aborts the open transaction that followed it', async (t) => {
+  const site = new Site();
+  const { run, cluster, node } = site;
+  const { router } = node.shards[0] ?? t.fail();
+  const send = router.send.bind(router);
+  let sent = 0;
+  router.send = (to, message, from) => {
+    sent += Number((message as Partial<CoordinatorRequest>).ask?.call === 'storeOffsets');
+    return send(to, message, from);
+  };
+  function* script(): Task {
+    const source = { topic: yield* run.createTopic('input'), index: 0 };
+    const output = yield* run.createTopic('orders');
+    const { commit, process, session, coordinator } = yield* openTask(site, source);
+    yield* commit(output);
+    const places = [[firstOf(output), output.id, 0]];
+    const join = {
+      call: 'join',
+      transaction: session.transaction,
+      ...session.writer,
+      places,
+      groups: [],
+      verify: false,
+    };
+    yield* process.ask(process.leaderOf(coordinator, transactionsAddress), { type: 'transact', ask: join });
+    yield* new Session(process, GROUP, source).open();
+    yield* cluster.sleep(SLOW_MS);
+    t.is(sent, 1);
   }
   await site.finish(script());
 });
