@@ -16,6 +16,7 @@ import {
   explainDiskError,
   FolderError,
   openFolder,
+  raisedIdentity,
   raiseFormat,
 } from '../runtime/disk/data-directory.ts';
 import { probeDirect } from '../runtime/disk/direct-io.ts';
@@ -417,6 +418,7 @@ async function planOf(
     startedAt: id<Timestamp>(brokerNow() + (isClustered(settings) ? Math.max(0, brokerTime().skewMs) : 0)),
     memoryEpoch: id<Epoch>(folder.opening),
     folder: folder.path,
+    raisedIdentity: raisedIdentity(folder),
     direct: refusal === null,
     keyIds: hasEncryptionKeys(settings) ? (await import('./settings/keyring.ts')).readableKeyIds(settings) : [],
     listeners,

@@ -10,7 +10,8 @@ import { checkMetadataRoom, makeRoom } from '../../src/core/catalog/metadata-roo
 import type { CatalogRecord } from '../../src/core/catalog/record.ts';
 import type { Allowance } from '../../src/model/access/access.ts';
 import type { HeapAccount, HeapBudget } from '../../src/model/budgets/heap-account.ts';
-import { type Fault, ok, type Result } from '../../src/model/faults.ts';
+import { type Fault, failed, ok, type Result } from '../../src/model/faults.ts';
+import { FORMAT_11, FORMATS_DOCUMENTS, supports } from '../../src/model/features.ts';
 import type { NodeId } from '../../src/model/ids.ts';
 import type { ClusterCommand, RequestedMove } from '../../src/model/metadata/cluster-commands.ts';
 import { type HeapRoom, leastRoom } from '../../src/model/metadata/heap-size.ts';
@@ -37,6 +38,10 @@ export function decideInCluster(
   memory: ClusterMemory,
   moves: readonly RequestedMove[] = [],
 ): Result<Decision> {
+  const joining = message.type === 'cluster' && message.command.kind === 'register' ? message.command.node : undefined;
+  const isRaised = catalog.shared.documents.get(FORMATS_DOCUMENTS, FORMAT_11.requested) !== undefined;
+  if (joining && isRaised && !supports(joining, 'loggedCommits'))
+    return failed('UNSUPPORTED_VERSION', `the cluster uses data format 11; upgrade node ${joining.id}`);
   if (message.type === 'cluster')
     return withRoom(
       catalog,

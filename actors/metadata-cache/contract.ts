@@ -46,6 +46,9 @@ export type MetadataRequest =
   /** Sent by a starting partition → `configure` or `gone`, repeated whenever its topic changes. */
   | { readonly type: 'subscribePartition'; readonly partition: PartitionId };
 
+/** To shard 0: starts raising every node's folder to format 11. No reply. */
+export type RaiseFormat = { readonly type: 'raiseFormat' };
+
 export interface UnusedReport {
   readonly type: 'unusedReport';
   readonly request: number;
@@ -87,7 +90,7 @@ export type MetadataResponse =
   | { readonly type: 'topicGone'; readonly topic: TopicId; readonly name: string }
   | PartitionConfiguration;
 
-export const metadataCacheAddress = (node: Address['node'], shard: number): Address<MetadataRequest> => ({
+export const metadataCacheAddress = (node: Address['node'], shard: number): Address<MetadataRequest | RaiseFormat> => ({
   node,
   name: `metadata-cache/${shard}`,
   incarnation: 0,

@@ -17,9 +17,9 @@ import { type CatalogPush, catalogAddress } from '../catalog/contract.ts';
 import { askCatalog } from '../messaging/ask-catalog.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import type { PartitionConfiguration } from '../partition/contract.ts';
-import type { MetadataRequest, MetadataResponse, ReplicaEpoch, UnusedReport } from './contract.ts';
+import type { MetadataRequest, MetadataResponse, RaiseFormat, ReplicaEpoch, UnusedReport } from './contract.ts';
 import { MetadataCopy } from './copy.ts';
-import { FormatMarkers } from './format-markers.ts';
+import { FormatMarkers, type IdentityFile } from './format-markers.ts';
 import { SharedMetadataUpdater } from './shared.ts';
 import { Subscribers } from './subscribers.ts';
 
@@ -28,6 +28,7 @@ export interface MetadataCacheInit {
   readonly autoCreate: boolean;
   readonly settings?: NodeSettings;
   readonly metadata: ShardMetadata;
+  readonly raisedIdentity?: IdentityFile | undefined;
   readonly cluster?: { readonly seeds: readonly string[] };
 }
 
@@ -39,7 +40,7 @@ type Wake =
   | { readonly type: 'wake'; readonly what: 'subscriber'; readonly subscriber: string }
   | { readonly type: 'wake'; readonly what: 'catalog' }
   | { readonly type: 'wake'; readonly what: 'expire'; readonly partition: PartitionId };
-type Inbox = MetadataRequest | CatalogPush | Down | Wake | Continuation;
+type Inbox = MetadataRequest | RaiseFormat | CatalogPush | Down | Wake | Continuation;
 
 type Resolve = Extract<MetadataRequest, { readonly type: 'resolve' }>;
 interface Waiting<Request> {
@@ -86,7 +87,7 @@ class MetadataCache implements Actor<Inbox> {
     this.#shared = new SharedMetadataUpdater(context, init.metadata, init.cluster?.seeds ?? []);
     this.#copy = new MetadataCopy(context.shard, context.shards);
     this.#subscribers = new Subscribers(context, (subscriber) => ({ type: 'wake', what: 'subscriber', subscriber }));
-    this.#markers = new FormatMarkers(context, init.metadata);
+    this.#markers = new FormatMarkers(context, init.metadata, init.raisedIdentity);
     this.#subscribe();
   }
 
@@ -94,6 +95,9 @@ class MetadataCache implements Actor<Inbox> {
     switch (message.type) {
       case 'resume':
         message.run();
+        break;
+      case 'raiseFormat':
+        this.#markers.requestRaise();
         break;
       case 'watchMetadata':
       case 'outage':

@@ -26,6 +26,7 @@ import { restoredOffsets, restoredQueue, restoredState } from '../../src/request
 import { ValidationContext } from '../../src/requests/shapes/shape.ts';
 import type { Task } from '../messaging/task.ts';
 import type { PartitionRequest, PartitionResponse } from '../partition/contract.ts';
+import { requireFormat11 } from '../plugins/commit-format.ts';
 import { nameOf, takeCut } from './backup-cut.ts';
 import { askPartition, catalogStep, handlerOf, type RequestContext, type Serving } from './request-context.ts';
 import { checkQueue, forward, inspect, restoreOffsets, type StepResult, takeNames } from './restore-consumers.ts';
@@ -130,6 +131,8 @@ function checkNeeds(context: RequestContext, needs: RestoreNeeds, batchBytesMax:
       'INVALID_REQUEST',
       `the backup was made at feature level ${needs.featureLevel}, and this cluster has level ${featureLevel}; upgrade all nodes to the release that made the backup`,
     );
+  if (needs.format === 11 && !requireFormat11(context.actor, context.metadata))
+    return fault('UNAVAILABLE', 'the backup needs data format 11 on every node; start any node that is down');
   if (needs.batchBytes <= batchBytesMax) return null;
   return fault(
     'BATCH_TOO_LARGE',

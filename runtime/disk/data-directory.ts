@@ -6,7 +6,7 @@ import * as fs from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { checkedText, readChecked } from '../../src/base/checked-text.ts';
-import { FOLDER_FORMAT } from '../../src/model/features.ts';
+import { FOLDER_FORMAT, STARTED_FORMAT } from '../../src/model/features.ts';
 import type { Clock, Random } from '../ports.ts';
 import { isFull, isVolumeFailure } from './disk-error.ts';
 import { type FolderLock, isLockName, takeLock } from './lock.ts';
@@ -241,7 +241,7 @@ function createIdentity(
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): FolderIdentity {
   const identity: FolderIdentity = {
-    format: FOLDER_FORMAT,
+    format: STARTED_FORMAT,
     clusterId: Buffer.from(random.bytes(16)).toString('base64url'),
     nodeId,
     created: new Date(clock.now()).toISOString(),
@@ -252,8 +252,14 @@ function createIdentity(
 
 /** Makes the releases that lack this format refuse the folder. Call it before writing any data. */
 export function raiseFormat({ path, identity }: DataFolder): void {
-  if (identity.format < FOLDER_FORMAT)
-    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: FOLDER_FORMAT }, crc32));
+  if (identity.format < STARTED_FORMAT)
+    replaceFileDurably(path, IDENTITY_FILE, checkedText({ ...identity, format: STARTED_FORMAT }, crc32));
+}
+
+/** The identity file in the highest format, which a shard writes when the data needs it. Undefined if the folder has it. */
+export function raisedIdentity({ identity }: DataFolder): { path: string; text: string } | undefined {
+  const text = checkedText({ ...identity, format: FOLDER_FORMAT }, crc32);
+  return identity.format < FOLDER_FORMAT ? { path: IDENTITY_FILE, text } : undefined;
 }
 
 export function replaceFileDurably(folder: string, name: string, content: string | Uint8Array): void {

@@ -3,6 +3,7 @@
 import { crc32c } from '../client/checksum.ts';
 import { secretsOf } from '../core/access/policy.ts';
 import type { PortableRecord } from '../core/catalog/restore-checks.ts';
+import { FORMAT_11, FORMATS_DOCUMENTS } from '../model/features.ts';
 import { Documents } from '../model/metadata/documents.ts';
 import { type Mirror, mirrorsOf } from '../model/mirror/documents.ts';
 import { isStateLog } from '../model/operations/backup.ts';
@@ -89,5 +90,6 @@ export async function verifyBackup(
   });
   const stateLogs = manifest.logs.filter(({ log }) => isStateLog(log));
   await inParallel(stateLogs, signal, async (log) => void (await readState(target, log)));
-  return { featureLevel: manifest.featureLevel, batchBytes, keyIds: keyIdsOf(metadata) };
+  const format = documentsIn(metadata).get(FORMATS_DOCUMENTS, FORMAT_11.inUse) && { format: 11 };
+  return { featureLevel: manifest.featureLevel, ...format, batchBytes, keyIds: keyIdsOf(metadata) };
 }

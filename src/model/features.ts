@@ -6,8 +6,10 @@
 /** The level of the previous release, which is the oldest that can share a cluster with this one. */
 export const PREVIOUS_LEVEL = 10;
 export const FEATURE_LEVEL = 11;
-/** The format of a started node's data folder, and the highest that this release reads. */
-export const FOLDER_FORMAT = 10;
+/** The format to which a start raises a data folder. The previous release reads it too. */
+export const STARTED_FORMAT = 10;
+/** The highest format that this release reads. A folder gets it before the first logged commit. */
+export const FOLDER_FORMAT = 11;
 
 const FEATURES = {
   /** The previous release would ignore the fields with which nodes ask each other to keep messages. */
@@ -36,6 +38,16 @@ export const tooOldToJoin = (node: number): string =>
   `node ${node} runs a release before 0.6.0, which cannot join this cluster; install the release of the other nodes on it`;
 
 export const FORMATS_DOCUMENTS = 'formats';
+
+/** The steps towards format 11, as keys in {@link FORMATS_DOCUMENTS}. Part of the storage format. */
+export const FORMAT_11 = {
+  /** Every node must raise its folder, and the previous release can no longer join. */
+  requested: '11/requested',
+  /** The folder that a cluster node has registered is raised. */
+  raised: (directory: string) => `11/raised/${directory}`,
+  /** All folders are raised, so the transaction logs may hold logged commits. */
+  inUse: '11/logged-commits',
+} as const;
 
 /** The keys in {@link FORMATS_DOCUMENTS}, each of which stands for a kind of data. Part of the storage format. */
 export const FORMAT_MARKERS: readonly string[] = [

@@ -76,6 +76,7 @@ export interface ShardPlan {
   readonly memoryEpoch: Epoch;
   /** Absolute path of the data folder. */
   readonly folder: string;
+  readonly raisedIdentity?: ShardInit['raisedIdentity'];
   readonly direct: boolean;
   readonly keyIds?: readonly string[];
   /** Resolved by the main thread, because all shards listen on the same port. */
@@ -185,6 +186,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
     })),
     startedAt: plan.startedAt,
     boot: plan.boot,
+    raisedIdentity: plan.raisedIdentity,
     memoryEpoch: plan.memoryEpoch,
     groupBounds: live.view(groupBoundsOf),
     schedulerLimits: live.view(schedulerLimitsOf),

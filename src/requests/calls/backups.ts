@@ -54,6 +54,8 @@ export type LogId = ValueOf<typeof logId>;
 /** What a backup needs of the cluster that restores it. */
 const restoreNeeds = structOf({
   featureLevel: natural(),
+  /** The data format of its logs, if that is higher than the one which every started node has. */
+  format: optional(natural()),
   /** The size of its largest batch. */
   batchBytes: natural(),
   /** The keys with which its secrets are encrypted. */

@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { parsePackName } from '../../../src/core/log/format/paths.ts';
-import { FOLDER_FORMAT } from '../../../src/model/features.ts';
+import { STARTED_FORMAT } from '../../../src/model/features.ts';
 import { sized } from '../../support/long.ts';
 import {
   checkWithRetries,
@@ -31,7 +31,7 @@ test.serial(`nothing acknowledged is lost in ${CUTS} power cuts`, async (t) => {
     t.deepEqual(verdict.wrong, [], `cut ${moment} of ${recording.trace.now}, seed ${SEED}`);
   });
   t.true(acked > 0, 'some records were acknowledged');
-  t.is(JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format, FOLDER_FORMAT);
+  t.is(JSON.parse(readFileSync(join(recording.folder, 'recorded', 'node.json'), 'utf8')).format, STARTED_FORMAT);
   const changes = recording.trace.events.flatMap((event) => (event.type === 'begun' ? event.changes : []));
   t.true(
     changes.some((change) => change.type === 'names' && change.names.some(([name]) => parsePackName(name))),

@@ -12,7 +12,7 @@ import { type DataFolder, FolderError, openFolder } from '../../../../runtime/di
 import { lockHolder, takeLock } from '../../../../runtime/disk/lock.ts';
 import { NodeClock } from '../../../../runtime/platform/clock.ts';
 import { NodeRandom } from '../../../../runtime/platform/random.ts';
-import { FOLDER_FORMAT } from '../../../../src/model/features.ts';
+import { STARTED_FORMAT } from '../../../../src/model/features.ts';
 import { sized } from '../../../support/long.ts';
 import { needs } from '../../../support/optional.ts';
 
@@ -48,7 +48,7 @@ test('a new folder keeps its identity when reopened', async (t) => {
   const folder = join(temporary(t), 'deep', 'data');
   const first = await openFolder(folder, { nodeId: 3 }, world);
   t.is(first.identity.nodeId, 3);
-  t.is(first.identity.format, FOLDER_FORMAT);
+  t.is(first.identity.format, STARTED_FORMAT);
   await first.release();
   const again = await openFolder(folder, { nodeId: 3 }, world);
   t.deepEqual(again.identity, first.identity);
