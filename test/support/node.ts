@@ -218,10 +218,15 @@ export class TestNode {
     return code;
   }
 
-  /** Kills the node if it is running and removes its data folder. */
-  async dispose(): Promise<void> {
+  /** Kills the node for good if it is running, and leaves its data folder to another node. */
+  async abandon(): Promise<void> {
     if (this.#child !== null) await this.kill();
     this.#release();
+  }
+
+  /** Kills the node if it is running and removes its data folder. */
+  async dispose(): Promise<void> {
+    await this.abandon();
     await rm(this.data, { recursive: true, force: true });
   }
 

@@ -7,14 +7,17 @@ import { type Client, connect } from '../../../src/client/index.ts';
 import { restartInTurn } from '../../../src/testing/chaos/rolling-restart.ts';
 import { checkOut, connectOf, PREVIOUS_RELEASE } from '../../support/check-out.ts';
 import { recordingLogger } from '../../support/client/embedded.ts';
+import { leaveUnfinishedWork } from '../../support/compatibility/actor-work.ts';
 import { METERS } from '../../support/compatibility/all-features/releases.ts';
 import { useClients } from '../../support/compatibility/client-calls.ts';
+import { formatOf } from '../../support/compatibility/fixtures.ts';
 import { startNativeLoad } from '../../support/compatibility/native-load.ts';
 import { type SecureCluster, startSecureCluster } from '../../support/cross-protocol/cluster.ts';
 import { Load } from '../../support/cross-protocol/load.ts';
 import { sized } from '../../support/long.ts';
 import { needs } from '../../support/optional.ts';
 import { PASSWORD } from '../../support/secure-node.ts';
+import { until } from '../../support/until.ts';
 
 const test = needs('posix', 'history');
 
@@ -31,6 +34,8 @@ test.after.always(() => secure?.stop());
 test.afterEach.always((t) => {
   for (const { log } of secure.cluster.nodes) t.is(log.match(/.*("level":"(error|fatal)"|crashed).*/g), null);
 });
+
+const formats = (): number[] => secure.cluster.nodes.map(({ settings }) => formatOf(settings.data as string));
 
 async function open(t: ExecutionContext, release: Release, servers = secure.cluster.servers): Promise<Client> {
   const connectTo = release === 'old' ? await connectOf(checkOut(PREVIOUS_RELEASE)) : connect;
@@ -64,7 +69,9 @@ test.serial('a roll under load of all five protocols, jobs and keyed actors lose
   const load = new Load(cluster.nodes, { timeoutMs: CLIENT_TIMEOUT_MS });
   t.teardown(() => load.close());
   await load.start(MESSAGES_PER_SECOND);
-  const finishNativeLoad = startNativeLoad(await open(t, 'old'));
+  const oldClient = await open(t, 'old');
+  const finishWork = await leaveUnfinishedWork(t, oldClient);
+  const finishNativeLoad = startNativeLoad(oldClient);
   t.deepEqual(await load.progress(), []);
 
   const install = async (id: number, release: Release): Promise<void> => {
@@ -82,11 +89,14 @@ test.serial('a roll under load of all five protocols, jobs and keyed actors lose
   const client = await open(t, 'new', [cluster.node(1).server]);
   await refusesConditions(t, client);
   await Promise.all([client.close(), oldAtNew.close(), newAtOld.close()]);
+  t.deepEqual(formats(), [10, 10, 10]);
   await install(1, 'old');
   await install(1, 'new');
   await install(3, 'new');
 
   t.deepEqual(await load.finish(admin), []);
+  await until('all folders to have format 11', formats, { accept: (all) => all.every((format) => format === 11) });
+  await finishWork(admin);
   await t.notThrowsAsync(finishNativeLoad);
 });
 
@@ -94,3 +104,19 @@ test.serial('the old client works with new nodes', async (t) => {
   const client = await open(t, 'old');
   await useClients(t, 'after', client, client);
 });
+
+test.serial(
+  'once plugins use format 11, the old release neither opens a folder nor joins with an empty one',
+  async (t) => {
+    const node = secure.cluster.node(3);
+    await node.stop();
+    node.checkout = checkOut(PREVIOUS_RELEASE);
+    await t.throwsAsync(node.start(), { message: /is in format 11; this version reads formats up to 10/ });
+
+    await node.wipe();
+    node.log = '';
+    await node.start();
+    await until(() => node.log.includes('the cluster uses data format 11; upgrade node 3'));
+    t.false((await fetch(`${node.adminUrl}/health/ready`)).ok);
+  },
+);

@@ -1,7 +1,7 @@
 /** Nodes of other releases. test/external/compatibility/ runs the real ones. */
 import { mock } from 'node:test';
 import test from 'ava';
-import { FORMAT_MARKERS, FORMATS_DOCUMENTS } from '../../../src/model/features.ts';
+import { FORMAT_11, FORMAT_MARKERS, FORMATS_DOCUMENTS } from '../../../src/model/features.ts';
 import { ClusterState } from '../../../src/model/metadata/cluster.ts';
 import { Scenario } from '../../support/replication/scenario.ts';
 
@@ -24,6 +24,20 @@ test.serial('a cluster writes all format markers once', (t) => {
   for (const id of [1, 2, 3]) scenario.node(id).crash('process');
   scenario.heal();
   t.is(documents()?.version(FORMATS_DOCUMENTS), version);
+});
+
+test.serial('logged commits wait until every member has raised its folder, also one that is down', (t) => {
+  const scenario = new Scenario();
+  const isInUse = (id: number) =>
+    scenario.node(id).metadata?.documents.get(FORMATS_DOCUMENTS, FORMAT_11.inUse) !== undefined;
+  scenario.node(3).crash('process');
+  const writes = [{ key: FORMAT_11.requested, json: 'true' }];
+  scenario.until(() => scenario.node(2).metadata?.cluster.nodes.get(scenario.node(3).id)?.alive === false);
+  scenario.catalog({ type: 'writeDocuments', namespace: FORMATS_DOCUMENTS, writes });
+  scenario.wait(10_000);
+  t.false([1, 2].some(isInUse));
+  scenario.heal();
+  scenario.until(() => [1, 2, 3].every(isInUse));
 });
 
 test.serial('a peer without a feature level is admitted unless a member is outdated', (t) => {

@@ -22,6 +22,8 @@ export const NODE_FLAGS = [
   '--json',
 ];
 
+export const formatOf = (data: string): number => JSON.parse(fs.readFileSync(join(data, 'node.json'), 'utf8')).format;
+
 export const readFixture = <T>(name: string): T => JSON.parse(fs.readFileSync(pathOf(`${name}.json`), 'utf8'));
 
 export const writeFixture = (name: string, value: unknown): void =>
