@@ -6,9 +6,9 @@
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { Unnumbered } from '../../runtime/ask.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
-import type { GroupOffsets } from '../../src/core/transaction/record.ts';
 import type { Transaction } from '../../src/core/transaction/transaction.ts';
 import type { Fault, FaultCode } from '../../src/model/faults.ts';
+import type { GroupOffsets } from '../../src/model/groups/group.ts';
 import type { Epoch, NodeId } from '../../src/model/ids.ts';
 import { id, type PartitionId } from '../../src/model/ids.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';

@@ -4,8 +4,8 @@
  * wait for it. A new owner of the transactional id does wait for it.
  */
 import type { Context } from '../../runtime/actor.ts';
-import type { GroupOffsets, PackedOffset } from '../../src/core/transaction/record.ts';
 import type { Transaction } from '../../src/core/transaction/transaction.ts';
+import type { GroupOffsets, PackedOffset } from '../../src/model/groups/group.ts';
 import type { Continuation } from '../messaging/continuation.ts';
 import { FirstDeadline } from '../messaging/first-deadline.ts';
 import { type MarkerSource, offsetsTo, TransactionMarkers } from './markers.ts';

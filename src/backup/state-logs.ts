@@ -10,11 +10,10 @@ import type { CommittedEntry, GroupRecord } from '../core/group/record.ts';
 import type { TransactionRecord } from '../core/transaction/record.ts';
 import {
   FIRST_SCHEDULER_PARTITION,
-  FIRST_TRANSACTION_PARTITION,
   GROUP_PARTITIONS,
   id,
+  isTransactionLog,
   SCHEDULER_PARTITIONS,
-  TRANSACTION_PARTITIONS,
 } from '../model/ids.ts';
 import { FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS } from '../model/queues/queue.ts';
 import { readNextOffset, stampBatch } from '../records/batch.ts';
@@ -30,7 +29,6 @@ const codec: StateCodec = { encode: encodeValue, decode: decodeValue, crc32c };
 
 const among = (first: number, count: number) => (log: number) => log >= first && log < first + count;
 export const isGroupLog = among(1, GROUP_PARTITIONS);
-export const isTransactionLog = among(FIRST_TRANSACTION_PARTITION, TRANSACTION_PARTITIONS);
 export const isQueueLog = among(FIRST_QUEUE_PARTITION, QUEUE_PARTITIONS);
 export const isSchedulerLog = among(FIRST_SCHEDULER_PARTITION, SCHEDULER_PARTITIONS);
 

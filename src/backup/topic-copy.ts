@@ -6,9 +6,10 @@
 import { crc32c } from '../client/checksum.ts';
 import { CallboardError } from '../client/index.ts';
 import { toCopyable } from '../core/mirror/batches.ts';
-import type { GroupOffsets, TransactionRecord } from '../core/transaction/record.ts';
+import type { TransactionRecord } from '../core/transaction/record.ts';
 import { Transactions } from '../core/transaction/transactions.ts';
-import type { PartitionId } from '../model/ids.ts';
+import type { GroupOffsets } from '../model/groups/group.ts';
+import { isTransactionLog, type PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import type { RestoredTopic } from '../model/operations/backup.ts';
 import type { Topic } from '../model/topics/topic.ts';
@@ -18,7 +19,6 @@ import type { ReplyOf, RequestOf } from '../requests/request.ts';
 import { type BackedUpLog, BackupDamaged, type Manifest, type Piece, sizeOf } from './manifest.ts';
 import { appendPieces, isVolatile } from './restore.ts';
 import { call, inParallel, type Run } from './run.ts';
-import { isTransactionLog } from './state-logs.ts';
 import type { Target } from './target.ts';
 import { readState } from './verify.ts';
 

@@ -55,6 +55,8 @@ export const GROUP_PARTITIONS = 16;
 /** Partitions 17..32 hold transaction state, by hash of the transactional id. Part of the storage format. */
 export const FIRST_TRANSACTION_PARTITION = 17;
 export const TRANSACTION_PARTITIONS = 16;
+export const isTransactionLog = (log: number): boolean =>
+  log >= FIRST_TRANSACTION_PARTITION && log < FIRST_TRANSACTION_PARTITION + TRANSACTION_PARTITIONS;
 /** Partitions 49..52 hold scheduler state, and 53..56 the payloads of its messages. Part of the storage format. */
 export const FIRST_SCHEDULER_PARTITION = 49;
 export const SCHEDULER_PARTITIONS = 4;

@@ -19,7 +19,7 @@ import { isSealed, type Segment } from '../../../src/core/log/partition/segment.
 import type { Producers } from '../../../src/core/log/producers/producers.ts';
 import type { EmitMetric } from '../../../src/model/activity/metrics.ts';
 import { type Fault, fault } from '../../../src/model/faults.ts';
-import type { Offset, TopicId } from '../../../src/model/ids.ts';
+import { isTransactionLog, type Offset, type TopicId } from '../../../src/model/ids.ts';
 import { COPIED_LOGS } from '../../../src/model/mirror/state.ts';
 import { isPinned, isRestoring } from '../../../src/model/operations/backup.ts';
 import { RELOCATION_LOG } from '../../../src/model/queues/queue.ts';
@@ -167,7 +167,8 @@ export class PartitionMaintenance {
     const { log, identity, init } = this.#parts;
     if (this.erasure !== null || log.inMemory) return;
     const name = identity === null ? '' : (init.metadata.storedTopic(identity.topic)?.name ?? null);
-    const holdsCopies = COPIED_LOGS.includes(log.partition) && log.partition !== RELOCATION_LOG;
+    const holdsCopies =
+      isTransactionLog(log.partition) || (COPIED_LOGS.includes(log.partition) && log.partition !== RELOCATION_LOG);
     // The name is unknown while the metadata cache restarts.
     if (!holdsCopies && name !== null && (identity === null || !mayBeErased({ name, settings: log.settings }))) return;
     this.erasure = new PartitionErasure(this.#context, {

@@ -14,13 +14,14 @@
 import type { Allowance } from '../../model/access/access.ts';
 import type { Fault } from '../../model/faults.ts';
 import { failed } from '../../model/faults.ts';
+import type { GroupOffsets, PackedOffset } from '../../model/groups/group.ts';
 import {
   TRANSACTION_GROUPS_MAX,
   TRANSACTION_PARTITIONS_MAX,
   TRANSACTIONAL_ID_CHARS_MAX,
   TRANSACTIONS_PER_COORDINATOR_MAX,
 } from '../../model/limits.ts';
-import type { Effects, GroupOffsets, PackedOffset, PackedPartition, TransactionRecord } from './record.ts';
+import type { Effects, PackedPartition, TransactionRecord } from './record.ts';
 import { EPOCH_LAST, effectsBytes, NONE, participantBytes, type Transaction } from './transaction.ts';
 import { bytesOf, type Transactions } from './transactions.ts';
 

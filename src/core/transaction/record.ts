@@ -3,22 +3,17 @@
  * needs neither validation nor a clock.
  */
 
+import type { GroupOffsets } from '../../model/groups/group.ts';
 import type { DirectReply } from '../../model/replies.ts';
 
 /** A partition's internal id, its topic id and its index in the topic. */
 export type PackedPartition = readonly [partition: number, topic: number, index: number];
-export type PackedOffset = readonly [topic: number, index: number, offset: number];
 
 /** What the coordinator writes and sends for a logged commit, once its decision is durable. */
 export interface Effects {
   /** At most one batch for each partition. It is not transactional, and its producer id, epoch and sequence make a repeat harmless. */
   readonly batches: readonly (readonly [partition: number, bytes: Uint8Array])[];
   readonly replies: readonly DirectReply[];
-}
-
-export interface GroupOffsets {
-  readonly group: string;
-  readonly offsets: readonly PackedOffset[];
 }
 
 /** `at` is the decision time in Unix ms. An absent producer id or epoch is -1. */

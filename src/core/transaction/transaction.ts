@@ -1,7 +1,8 @@
 /** The state of one transactional id: its producer and its current transaction. Changes only through `apply`. */
 import { assert, unreachable } from '../../base/assert.ts';
+import type { GroupOffsets } from '../../model/groups/group.ts';
 import { contentBytes } from '../../model/message.ts';
-import type { Effects, GroupOffsets, PackedPartition, TransactionRecord } from './record.ts';
+import type { Effects, PackedPartition, TransactionRecord } from './record.ts';
 
 /** In `committing` and `aborting`, the outcome is decided but markers are outstanding. */
 export type TransactionState = 'empty' | 'ongoing' | 'committing' | 'aborting' | 'committed' | 'aborted';

@@ -180,3 +180,11 @@ export interface ConsumerReport {
   readonly assignor: string;
   readonly members: readonly InspectedMember[];
 }
+
+export type PackedOffset = readonly [topic: number, index: number, offset: number];
+
+/** The offsets of logged commits. Part of the storage format. */
+export interface GroupOffsets {
+  readonly group: string;
+  readonly offsets: readonly PackedOffset[];
+}

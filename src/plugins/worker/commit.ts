@@ -6,7 +6,7 @@ import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Writer } from '../../core/transaction/decide.ts';
-import type { PackedOffset } from '../../core/transaction/record.ts';
+import type { PackedOffset } from '../../model/groups/group.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { DirectReply } from '../../model/replies.ts';

@@ -227,7 +227,7 @@ export class Task {
     const mustOpen =
       session.isLocked || confirm !== undefined || commit.hasOtherPartitionOf(state?.topic.id, state?.log);
     // The group checks its limits at a partition's first commit.
-    const isLogged = !work.isFirst && (await this.#tools.broker.mayLogCommits());
+    const isLogged = (await this.#tools.broker.mayLogCommits()) && !work.isFirst;
     const ended = await commit.run([source.topic.id, source.index, offset], { isLogged, mustOpen, confirm });
     [session.writer, session.isLocked] = [ended.writer, false];
     if (state === undefined) return;

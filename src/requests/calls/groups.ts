@@ -1,8 +1,8 @@
 /** The calls for groups with server-side assignment (modelled on KIP-848), committed offsets and group administration. */
 
-import type { GroupOffsets } from '../../core/transaction/record.ts';
 import { COMPONENT_KINDS, type ComponentKind } from '../../model/components/components.ts';
 import type {
+  GroupOffsets,
   GroupState,
   GroupSummary,
   InspectedPartitions,

@@ -157,10 +157,8 @@ test.serial('a backup has the batch of a decided commit, and its offset although
   t.is(contents.groups.get(GROUP)?.get(input.id)?.get(0)?.offset, 1);
 });
 
-// The coordinator truncates its log, but `#prepareErasure` in actors/partition/maintenance/maintenance.ts leaves that
-// partition out, so the segment stays on disk.
 for (const nodes of [1, 3])
-  test.serial.failing(
+  test.serial(
     `erasure covers the copy in the coordinator's log, on ${nodes === 1 ? 'one node' : 'three'}`,
     async (t) => {
       const site = new Site(RARE_HEARTBEATS, { nodes });

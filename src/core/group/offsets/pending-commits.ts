@@ -3,9 +3,8 @@
  * validated (KIP-447); a request without a member id is fenced only by its transactional id.
  */
 import { failed, ok, type Result } from '../../../model/faults.ts';
-import type { KafkaCommit } from '../../../model/groups/group.ts';
+import type { GroupOffsets, KafkaCommit } from '../../../model/groups/group.ts';
 import { id } from '../../../model/ids.ts';
-import type { GroupOffsets } from '../../transaction/record.ts';
 import { entryOf } from '../group.ts';
 import type { Groups, Topics } from '../groups.ts';
 import { partitionKey } from '../partition-sets.ts';
