@@ -6,6 +6,7 @@ import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../sr
 import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
+import type { DirectReply } from '../../src/model/replies.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ActorStatus } from '../../src/requests/calls/cluster.ts';
 import type { TransactionsCall } from '../transactions/contract.ts';
@@ -172,6 +173,8 @@ export type PluginGatewayRequest =
       | ({ readonly type: 'ledPartitions' } & PartitionSelection)
       /** Passes the call to its transaction coordinator → `TransactionsReply`. */
       | { readonly type: 'transact'; readonly ask: Extract<TransactionsCall, { readonly call: 'open' | 'end' }> }
+      /** Passes replies to the node of their mailboxes, and waits while those are full. */
+      | { readonly type: 'deliverReplies'; readonly replies: readonly DirectReply[] }
       /** → whether the nodes and their folders are ready for logged commits. */
       | { readonly type: 'mayLogCommits' }
       /** → whether the offset became readable within `waitMs`, or at once the committed records, if they are few. */

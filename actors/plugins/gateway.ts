@@ -17,6 +17,7 @@ import type { Continuation } from '../messaging/continuation.ts';
 import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
+import { askMailbox } from '../replies/contract.ts';
 import { type TransactionsRequest, type TransactionsResponse, transactionsAddress } from '../transactions/contract.ts';
 import { mayLogCommits } from './commit-format.ts';
 import type {
@@ -39,7 +40,7 @@ const QUEUE_BYTES_MAX = 64 * MIB;
 const CALL_OVERHEAD_BYTES = 1_024;
 /** Records up to this size come with the notice of their arrival. All of a plugin's partitions may hold that much at once. */
 const FEW_BYTES = 4 * KIB;
-const TRANSACT_MS_MAX = 25_000;
+const FORWARD_MS_MAX = 25_000;
 const NO_BYTES = new Uint8Array(0);
 
 type GatewayInit = WithMetadata & {
@@ -174,6 +175,13 @@ class PluginGateway implements Actor<Inbox> {
       case 'transact':
         this.#transact(message.ask, caller);
         break;
+      case 'deliverReplies': {
+        const [asker, { replies }] = [{ actor: this.#context, metadata }, message];
+        askMailbox(asker, replies[0]?.mailbox ?? '', { type: 'deliverReplies', replies }, FORWARD_MS_MAX, (response) =>
+          this.#respond(caller, 'fault' in response ? { ok: false, fault: response.fault } : ok(null)),
+        );
+        break;
+      }
       case 'mayLogCommits':
         mayLogCommits(this.#context, metadata, (may) => this.#respond(caller, ok(may)));
         break;
@@ -209,7 +217,7 @@ class PluginGateway implements Actor<Inbox> {
       { type: 'transact', ask },
       (response) =>
         this.#respond(caller, 'result' in response ? response.result : { ok: false, fault: response.fault }),
-      this.#context.monotonic() + TRANSACT_MS_MAX,
+      this.#context.monotonic() + FORWARD_MS_MAX,
     );
   }
 

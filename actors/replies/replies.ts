@@ -1,7 +1,8 @@
 /**
  * Holds direct replies in memory until their callers have taken them. Kind `replies`, keyed like the group coordinators,
  * started on demand. A reply stays in its mailbox until a later poll presents the receipt of the response that had it.
- * A reply that does not fit is dropped, and never displaces another. After a crash, the held replies are lost.
+ * If a caller is taking its replies, their senders wait for room. For any other caller, a reply that does not fit is dropped.
+ * After a crash, the held replies are lost.
  * Lives on: shard `key % shards` of the node that leads the log. View: the mailboxes of that log.
  */
 import type { Actor, Address, Context, Down, Drain } from '../../runtime/actor.ts';
@@ -29,7 +30,7 @@ interface Mailbox {
   readonly held: Held[];
   bytes: number;
   poll: { readonly from: Address; readonly request: number; readonly endsAt: number } | null;
-  /** Until then the caller counts as present, because it has just had a response and will poll again. */
+  /** Until then the caller counts as present, because it has just taken replies or had none, and will poll again. */
   presentUntil: number;
 }
 
@@ -41,11 +42,8 @@ const DRAIN_MS_MAX = 1_000;
 const RESPONSE_BYTES = MIB;
 /** The estimated heap of a mailbox, and of a reply or a header without its content. */
 const OVERHEAD = { mailbox: 1_024, part: 300 };
-/**
- * The fractions of the budget up to which one mailbox may grow, and up to which a reply is accepted at all. They are lower
- * for absent callers, so that these leave room for the callers that poll.
- */
-const FILL_MAX = { present: { own: 3 / 4, all: 1 }, absent: { own: 1 / 8, all: 1 / 2 } };
+/** The fractions of the budget that one mailbox may fill, and that all may fill before an absent caller's reply is dropped. */
+const FILL_MAX = { own: 1 / 8, absent: 1 / 2 };
 
 export const makeReplies = (context: Context<Inbox>, key: string, init: RepliesInit): Actor<Inbox> =>
   new Replies(context, Number(key) as PartitionId, init);
@@ -77,6 +75,8 @@ class Replies implements Actor<Inbox> {
     else if (message.type === 'drain') this.#drain();
     else if (!this.#metadata.leads(this.#log)) this.#refuse(from, message.request);
     else if (message.type === 'pollReplies') this.#poll(message, from);
+    else if (message.replies.some((reply) => this.#mustWait(reply)))
+      this.#refuse(from, message.request, this.#budget.refusal('OVERLOADED', 'further replies'));
     else {
       // One response takes all the replies that have arrived together.
       for (const mailbox of new Set(message.replies.map((reply) => this.#hold(reply))))
@@ -90,16 +90,25 @@ class Replies implements Actor<Inbox> {
     this.#charge(-this.#chargedBytes);
   }
 
+  /** A caller without a backlog gets at least one reply, however large. */
+  #mustWait({ mailbox, topic }: DirectReply): boolean {
+    const known = this.#mailboxes.get(`${mailbox} ${topic}`);
+    const { limit, bytes: used } = this.#budget;
+    return this.#isPresent(known) && (used > limit || (known?.bytes ?? 0) > FILL_MAX.own * limit);
+  }
+
+  #isPresent(mailbox: Mailbox | undefined): boolean {
+    return mailbox !== undefined && (mailbox.poll !== null || this.#context.monotonic() < mailbox.presentUntil);
+  }
+
   #hold(reply: DirectReply): Mailbox | undefined {
     const now = this.#context.monotonic();
     const key = `${reply.mailbox} ${reply.topic}`;
     const known = this.#mailboxes.get(key);
     const bytes = contentBytes({ ...reply, key: null }) + OVERHEAD.part * (1 + reply.headers.length);
-    const fill = known && (known.poll || now < known.presentUntil) ? FILL_MAX.present : FILL_MAX.absent;
     const { limit, bytes: used } = this.#budget;
-    // A caller that waits has no backlog, and gets at least one reply, however large.
-    const isAwaited = known?.poll && known.held.length === 0 && used <= limit;
-    if (!isAwaited && ((known?.bytes ?? 0) + bytes > fill.own * limit || used + bytes > fill.all * limit)) {
+    const fits = (known?.bytes ?? 0) + bytes <= FILL_MAX.own * limit && used + bytes <= FILL_MAX.absent * limit;
+    if (!fits && !this.#isPresent(known)) {
       this.#context.count('mailbox_replies_dropped', 1);
       return undefined;
     }
@@ -122,7 +131,10 @@ class Replies implements Actor<Inbox> {
     const mailbox = this.#mailboxes.get(key) ?? this.#open(key);
     // An earlier poll may still wait, for a connection that has broken.
     this.#respond(mailbox);
-    this.#removeWhile(mailbox, (held) => held.receipt === receipt);
+    const taken = this.#removeWhile(mailbox, (held) => held.receipt === receipt);
+    // A caller that polls without taking anything must not keep the senders waiting.
+    if (taken.length > 0 || mailbox.held.length === 0)
+      mailbox.presentUntil = this.#context.monotonic() + waitMs + PRESENT_MS;
     mailbox.poll = { from, request, endsAt: this.#context.monotonic() + waitMs };
     if (mailbox.held.length > 0 || waitMs === 0) this.#respond(mailbox);
   }
@@ -141,7 +153,7 @@ class Replies implements Actor<Inbox> {
       replies.push(held.reply);
     }
     mailbox.poll = null;
-    mailbox.presentUntil = this.#context.monotonic() + PRESENT_MS;
+    mailbox.presentUntil = Math.min(mailbox.presentUntil, this.#context.monotonic() + PRESENT_MS);
     this.#context.reply(from, { type: 'repliesPolled', request, receipt, replies });
   }
 

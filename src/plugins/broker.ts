@@ -8,7 +8,6 @@ import { RETAINED_SCOPE, START_MQTT } from '../../actors/mqtt/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../../actors/partition/contract.ts';
 import { type PluginGatewayRequest, type PluginResult, pluginGatewayAddress } from '../../actors/plugins/contract.ts';
 import { queueCoordinatorAddress } from '../../actors/queue-coordinator/contract.ts';
-import { repliesAddress, replyLogOf } from '../../actors/replies/contract.ts';
 import type { TransactionsCall, TransactionsReply } from '../../actors/transactions/contract.ts';
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Refused } from '../../runtime/ask.ts';
@@ -21,7 +20,6 @@ import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.t
 import type { DocumentWrite } from '../model/metadata/documents.ts';
 import type { DocumentNamespace } from '../model/metadata/state-kinds.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../model/queues/queue.ts';
-import type { DirectReply } from '../model/replies.ts';
 import type { Topic, TopicSettings } from '../model/topics/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topics/topic.ts';
 import type { ReplyOf } from '../requests/request.ts';
@@ -130,11 +128,6 @@ export class Broker {
   async mayLogCommits(): Promise<boolean> {
     this.#mayLogCommits ||= await this.gateway<boolean>({ type: 'mayLogCommits' });
     return this.#mayLogCommits;
-  }
-
-  async deliver(reply: DirectReply): Promise<void> {
-    const log = replyLogOf(reply.mailbox);
-    await this.ask(repliesAddress(await this.leaderOf(log), log), { type: 'deliverReplies', replies: [reply] });
   }
 
   /** @param create creates a missing topic if the node allows auto-creation. */

@@ -2,6 +2,7 @@
  * One commit of a task. A small one is a single request, whose batches the coordinator logs with its decision. Otherwise the
  * batches first go to their partitions as an open transaction, which takes two more writes but stores them only once.
  */
+import { replyLogOf } from '../../../actors/replies/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
@@ -22,7 +23,7 @@ import { buildBatch, runsOf, type TimedContent } from './records.ts';
 /** The most that the batches of a logged commit take together. */
 export const LOGGED_BYTES_MAX = 256 * KIB;
 /** The same for its replies. Further ones are sent after the commit, so a crash in between loses them. */
-const LOGGED_REPLY_BYTES_MAX = 2 * MIB;
+const REPLY_BYTES_MAX = 2 * MIB;
 
 interface Tools {
   readonly broker: Broker;
@@ -97,11 +98,12 @@ export class Commit {
     const batches = (logsBatches ? writes : []).map(
       ([log, { topic, records }]) => [log, this.#build(topic, records, 0, 0)] as const,
     );
-    const replies = isLogged ? this.#takeReplies(LOGGED_REPLY_BYTES_MAX) : [];
+    const fitsLog = (this.#replies[0]?.value?.length ?? 0) <= REPLY_BYTES_MAX;
+    const replies = isLogged && fitsLog ? this.#takeReplies() : [];
     const logged = isLogged && { logged: { batches, replies, group: plan.group, offsets: [offset] } };
     const end = { call: 'end', transaction: this.#transaction, ...this.#writer, commit: true, protocol: 2 } as const;
     const { writer, ends = appended } = await broker.transact({ ...end, ...logged });
-    await Promise.allSettled(this.#replies.map((reply) => broker.deliver(reply)));
+    while (this.#replies.length > 0) await this.#deliver(this.#takeReplies());
     return { writer, ends: new Map(writes.map(([log], index) => [log, ends[index] as Offset | undefined])) };
   }
 
@@ -137,12 +139,19 @@ export class Commit {
     if (parts[0]?.fault) throw CallboardError.from(parts[0].fault);
   }
 
-  #takeReplies(bytesMax: number): DirectReply[] {
+  /** A failure means that a mailbox's node has been unavailable for about as long as a caller waits. */
+  #deliver(all: readonly DirectReply[]): Promise<unknown> {
+    const byLog = Map.groupBy(all, ({ mailbox }) => replyLogOf(mailbox)).values();
+    return Promise.allSettled(byLog.map((replies) => this.#tools.broker.gateway({ type: 'deliverReplies', replies })));
+  }
+
+  /** Takes as many as fit one request, and at least one. */
+  #takeReplies(): DirectReply[] {
     let bytes = 0;
     const count = this.#replies.findIndex(({ value, headers }) => {
       bytes += recordBytesMax(null, value, headers);
-      return bytes > bytesMax;
+      return bytes > REPLY_BYTES_MAX;
     });
-    return this.#replies.splice(0, count < 0 ? this.#replies.length : count);
+    return this.#replies.splice(0, count < 0 ? this.#replies.length : Math.max(1, count));
   }
 }

@@ -99,13 +99,27 @@ test('callers that never poll do not take the room of the others', (t) => {
   t.true(replyBudget.bytes < 4.1 * MIB);
   let response = poll(ANN)();
   t.deepEqual(response?.values, ['before the first poll']);
-  for (let count = 0; count < 30; count++) deliver(ANN, large);
-  const sizes: number[] = [];
-  while (response?.values?.length) {
-    response = poll(ANN, response.receipt)();
-    sizes.push(response?.values?.length ?? -1);
+  response = poll(ANN, response?.receipt)();
+  for (let count = 0; count < 10; count++) deliver(ANN, large);
+  t.is(poll(ANN, response?.receipt)()?.values?.length, 10);
+});
+
+test('senders wait for a caller that takes its replies, but not for one that only polls', (t) => {
+  const { clock, state, deliver, poll } = setUp();
+  const large = 'x'.repeat(100 * KIB);
+  const fill = () =>
+    Array.from({ length: 30 }, () => deliver(ANN, large)).filter((one) => !('fault' in Object(one))).length;
+  poll(ANN)();
+  t.is(fill(), 11);
+  t.like(deliver(ANN, 'more'), { fault: { code: 'OVERLOADED', retryable: true } });
+  t.like(deliver(BOB, large), { type: 'repliesDelivered' });
+  poll(ANN, poll(ANN)()?.receipt)();
+  t.deepEqual([fill(), state.dropped], [11, 0]);
+  for (let second = 0; second < 6; second++) {
+    poll(ANN)();
+    clock.advance(1_000);
   }
-  t.deepEqual(sizes, [11, 11, 8, 0]);
+  t.deepEqual([fill(), state.dropped], [30, 30]);
 });
 
 test('a waiting caller gets a reply that exceeds the budget, and a full budget refuses new mailboxes', (t) => {
