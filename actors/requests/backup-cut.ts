@@ -86,7 +86,7 @@ export function* takeCut(
     const added = others.filter(({ log }) => !begins.has(log));
     // A restore of single topics has no coordinator that would finish a logged commit.
     const refusal =
-      (yield* awaitCommits(context, {}, deadline)) ??
+      (yield* awaitCommits(context, { holds: ends }, deadline)) ??
       (yield* findBegins(added, deadline)) ??
       (yield* askAll(context, others, { type: 'confirm' }, deadline, ends));
     return refusal === null ? catalog : { ok: false, fault: refusal };

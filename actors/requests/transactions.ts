@@ -92,16 +92,16 @@ function ask(
 /** Asks the coordinators again until the deadline, because one may be failing over. Returns the first failure. */
 export function* awaitCommits(
   context: RequestContext,
-  asked: Omit<AwaitCommits, 'call'>,
+  { holds, ...asked }: Omit<AwaitCommits, 'call' | 'heldAt'> & { readonly holds?: ReadonlyMap<number, number> },
   deadline: number,
   coordinators: Iterable<number> = COORDINATORS,
 ): Task<Fault | null> {
   const { actor, metadata } = context;
   if (!supports(metadata.cluster, 'loggedCommits')) return null;
-  const request = { type: 'transact', ask: { call: 'awaitCommits', ...asked } } as const;
   function* awaitAt(key: number): Task<Fault | null> {
     for (; ; yield* pause(context, RETRY_MS)) {
       const to = leaderAddress(metadata, key, transactionsAddress);
+      const request = { type: 'transact', ask: { call: 'awaitCommits', ...asked, heldAt: holds?.get(key) } } as const;
       const response = yield* askActor<TransactionsRequest, TransactionsResponse>(actor, to, request, deadline);
       const result = response.type === 'transacted' ? response.result : ({ ok: false, fault: response.fault } as const);
       if (result.ok) return null;

@@ -21,6 +21,7 @@ import type { LogOwner } from '../../src/model/metadata/state-kinds.ts';
 import { adoptionTokenOf } from '../../src/model/mirror/state.ts';
 import { isPinned, isRestoring, restoreRefusal } from '../../src/model/operations/backup.ts';
 import { isRoundDue } from '../../src/model/topics/erasure.ts';
+import { readRecordCount } from '../../src/records/batch.ts';
 import { type MetadataChanged, type MetadataRequest, metadataCacheAddress } from '../metadata-cache/contract.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { type Settled, StateProposals } from './proposals.ts';
@@ -150,6 +151,11 @@ export class StateLog<Entry> {
   /** The leader epoch in which the state was loaded; 0 on a standalone node. */
   get epoch(): Epoch {
     return this.#epoch ?? id(0);
+  }
+
+  /** The end of the records whose commit the owner has learned of. While the log is held, its high watermark is ahead of that. */
+  get acknowledgedTo(): Offset {
+    return this.#next;
   }
 
   /** The replay is complete and the state may be read. */
@@ -574,7 +580,8 @@ export class StateLog<Entry> {
   // ---- proposals
 
   #appended(baseOffset: Offset): void {
-    const { snapshot } = this.#proposals.appended();
+    const { snapshot, bytes } = this.#proposals.appended();
+    this.#next = id(baseOffset + readRecordCount(bytes));
     this.#backoffMs = BACKOFF_MS[0];
     this.#hasHistory = snapshot?.last !== true;
     if (snapshot?.first === true) this.#snapshotFrom = baseOffset;

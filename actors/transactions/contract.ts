@@ -34,6 +34,8 @@ export interface AwaitCommits {
   readonly call: 'awaitCommits';
   readonly logs?: readonly number[];
   readonly group?: string;
+  /** Where a backup holds the coordinator's log. The call is refused until the coordinator knows of the decisions before that. */
+  readonly heldAt?: number | undefined;
   /** No new commit can reach them any more. After the response, the coordinator sends them nothing, not even a repeat. */
   readonly isFinal?: true;
 }

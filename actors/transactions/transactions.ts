@@ -307,6 +307,10 @@ class TransactionsActor implements Actor<Inbox>, StateMachine<TransactionRecord>
       if (isOver()) this.#awaited(incoming);
       else this.#wait({ ...incoming, isOver }, 'ended');
     };
+    if (this.#log.acknowledgedTo < (ask.heldAt ?? 0)) {
+      this.#respond(incoming.message, incoming.from, failed('UNAVAILABLE', 'a decision is being written'));
+      return;
+    }
     if (!ask.isFinal) return void wait();
     this.#fences++;
     this.#log.whenConfirmed((refused) => (refused === null ? wait() : this.#refuse(incoming, refused)));

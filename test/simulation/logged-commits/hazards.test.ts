@@ -7,6 +7,7 @@ import type { Manifest } from '../../../src/backup/manifest.ts';
 import type { Target } from '../../../src/backup/target.ts';
 import { coordinatorOf } from '../../../src/core/group/hash.ts';
 import { transactionsOf } from '../../../src/core/transaction/hash.ts';
+import { id } from '../../../src/model/ids.ts';
 import { ERASE_WITHIN_MS_MIN, type Topic } from '../../../src/model/topics/topic.ts';
 import type { Task } from '../../../src/testing/simulation/cluster.ts';
 import { RARE_HEARTBEATS } from '../../support/rare-heartbeats.ts';
@@ -155,6 +156,25 @@ test.serial('a backup has the batch of a decided commit, and its offset although
   const contents = await Contents.read(target as unknown as Target, manifest as unknown as Manifest);
   t.is(contents.offsetsIn(output), 1);
   t.is(contents.groups.get(GROUP)?.get(input.id)?.get(0)?.offset, 1);
+});
+
+test.serial('a cut has the batch of a decision that the hold of an abandoned cut has delayed', async (t) => {
+  const site = new Site({});
+  const { run, cluster } = site;
+  const cuts = new Cuts(run);
+  function* script(): Task {
+    const source = { topic: yield* run.createTopic('input'), index: 0 };
+    const output = yield* run.createTopic('orders');
+    const { commit, session, process, coordinator } = yield* openTask(site, source);
+    yield* cuts.begin();
+    yield* process.partition(id(coordinator), { type: 'hold', holder: 'abandoned', ms: SLOW_MS });
+    cluster.spawn(commit(output));
+    yield* cluster.sleep(100);
+    const cut = yield* cuts.take();
+    t.is(yield* cuts.offsetIn(cut, GROUP, session.transaction, source), 1);
+    t.is(cut.logs.find(({ log }) => log === firstOf(output))?.end, 1);
+  }
+  await site.finish(script());
 });
 
 for (const nodes of [1, 3])

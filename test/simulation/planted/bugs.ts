@@ -218,9 +218,8 @@ export const bugs: readonly PlantedBug[] = [
   {
     name: 'marker before its decision',
     file: 'actors/transactions/transactions.ts',
-    old: 'if (refused === null && one !== undefined) this.#markers.begin(one);\n    });',
-    planted:
-      'if (refused === null && one === undefined) this.#markers.tick();\n    });\n    if (one !== undefined) this.#markers.begin(one);',
+    old: 'this.#log.whenCommitted((refused) => refused === null && this.#sendEnding(one));',
+    planted: 'this.#sendEnding(one);',
     why: 'a restart may abort a transaction whose commit markers were already written',
     test: 'test/unit/actors/transactions.test.ts',
   },

@@ -190,7 +190,7 @@ const transactions = caughtBy('transactions', [
   {
     name: 'markers not resumed after a failover',
     file: 'actors/transactions/transactions.ts',
-    old: 'if (this.#log.loaded && !this.#awaitingEndRecord.has(one)) this.#markers.begin(one);',
+    old: 'if (this.#log.loaded && !this.#awaitingEndRecord.has(one)) this.#sendEnding(one);',
     planted: 'if (this.#log.loaded) this.#markersWritten(one);',
     why: 'a decided transaction ends in only some of its partitions',
   },
