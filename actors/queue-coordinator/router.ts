@@ -183,7 +183,7 @@ export class Router {
 
   #whenCaughtUp(then: () => void): void {
     this.barrier(EVERYONE, (failure) => {
-      const isStalled = this.#engine.state.routed.keys().some((log) => this.waitsForStore(log));
+      const isStalled = [...this.#engine.state.routed.keys()].some((log) => this.waitsForStore(log));
       if (failure === null && !this.paused && !isStalled) then();
       else this.#engine.client.after(RETRY_MS, () => this.#whenCaughtUp(then));
     });

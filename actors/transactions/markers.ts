@@ -5,6 +5,7 @@
 
 import type { Address, Context } from '../../runtime/actor.ts';
 import type { Unnumbered } from '../../runtime/ask.ts';
+import { groupBy } from '../../src/base/collections.ts';
 import { coordinatorOf } from '../../src/core/group/hash.ts';
 import type { Transaction } from '../../src/core/transaction/transaction.ts';
 import type { Fault, FaultCode } from '../../src/model/faults.ts';
@@ -171,7 +172,7 @@ export function* endingOf(transaction: Transaction, sender: Sender): Generator<D
     yield { log: id(partition), addressOf: partitionAddress, marker };
   }
   for (const group of groups) yield toGroup({ call: 'settleOffsets', group, producer, epoch, commit }, sender);
-  for (const [log, replies] of Map.groupBy(effects?.replies ?? [], ({ mailbox }) => replyLogOf(mailbox)))
+  for (const [log, replies] of groupBy(effects?.replies ?? [], ({ mailbox }) => replyLogOf(mailbox)))
     yield { log, addressOf: repliesAddress, marker: { type: 'deliverReplies', replies } };
 }
 

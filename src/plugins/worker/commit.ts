@@ -4,6 +4,7 @@
  */
 import { replyLogOf } from '../../../actors/replies/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
+import { groupBy } from '../../base/collections.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Writer } from '../../core/transaction/decide.ts';
@@ -81,7 +82,7 @@ export class Commit {
   }
 
   hasOtherPartitionOf(topic: TopicId | undefined, log: PartitionId | undefined): boolean {
-    return this.#writes.entries().some(([other, write]) => write.topic.id === topic && other !== log);
+    return [...this.#writes].some(([other, write]) => write.topic.id === topic && other !== log);
   }
 
   /** Returns the identity for the next commit, and for each partition an offset that follows the task's earlier commits. */
@@ -89,7 +90,7 @@ export class Commit {
     const { broker, plan } = this.#tools;
     const writes = [...this.#writes];
     const logsBatches =
-      isLogged && !mustOpen && this.#bytes <= LOGGED_BYTES_MAX && this.#writes.values().every(mayBeLogged);
+      isLogged && !mustOpen && this.#bytes <= LOGGED_BYTES_MAX && writes.every(([, write]) => mayBeLogged(write));
     const [, ...appended] = await Promise.all([
       isLogged || this.#stage(offset),
       ...(logsBatches ? [] : writes).map(([log, { topic, records }]) => this.append(topic, log, records)),
@@ -141,7 +142,7 @@ export class Commit {
 
   /** A failure means that a mailbox's node has been unavailable for about as long as a caller waits. */
   #deliver(all: readonly DirectReply[]): Promise<unknown> {
-    const byLog = Map.groupBy(all, ({ mailbox }) => replyLogOf(mailbox)).values();
+    const byLog = [...groupBy(all, ({ mailbox }) => replyLogOf(mailbox)).values()];
     return Promise.allSettled(byLog.map((replies) => this.#tools.broker.gateway({ type: 'deliverReplies', replies })));
   }
 
