@@ -224,7 +224,6 @@ test('a restore names the consumers that would repeat their work', async (t) => 
   await until('the balance', async () => (await balance()) === 5, { retryErrors: true });
   await until('the commit', async () => (await backlogs('group', 'plugin.accounts'))[0] === 'actors accounts: 0');
   t.deepEqual(await backlogs('topic', 'payments'), ['actors accounts: 0']);
-  t.regex((await admin.dependents('topic', 'plugin.accounts.repartition')).notes.join(), /markers/);
   await commit('audit', 'payments', 5);
   await finish('receipts', 'payments', 5);
   await run(`backup create --to ${join(folder, 'backups')}`);
@@ -258,4 +257,12 @@ test('a restore names the consumers that would repeat their work', async (t) => 
   t.regex((await restore('plugin.accounts.state')).text, /--plugins accounts/);
   t.is((await restore('payments --no-consumers')).code, 0);
   t.is(await stored('payments'), 5);
+});
+
+test("the dependents of a topic with transactions say that its backlogs count the transactions' markers", async (t) => {
+  await admin.createTopic('booked', { partitions: 1 });
+  const producer = client.transactionalProducer({ transactionalId: 'booker' });
+  await producer.transaction((open) => open.send({ topic: 'booked', value: 'entry' }));
+  await commit('reviewer', 'booked', 1);
+  t.regex((await admin.dependents('topic', 'booked')).notes.join(), /markers/);
 });

@@ -4,6 +4,7 @@ import { readdirSync, readFileSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import anyTest from 'ava';
 import { restoreTopics } from '../../../src/backup/restore-topics.ts';
+import { isTransactionLog } from '../../../src/model/ids.ts';
 import { batchesIn, readBaseOffset } from '../../../src/records/batch.ts';
 import {
   backup,
@@ -151,10 +152,12 @@ test('a single topic keeps a transaction whose commit was decided, but whose mar
   await run('create', '--to', folder);
   const target = await targetOf(folder);
   const manifest = await newestIn(target);
-  // Without their last batches, the logs lack the marker and the record that ends the transaction.
+  // The topic loses its marker. The coordinator's log keeps its first three batches: the id, the partition and the decision.
   const logs = manifest.logs.map(async ({ pieces: [piece], ...log }) => {
-    const batches = [...batchesIn(await target.read(piece as never))];
-    const [end, bytes] = [readBaseOffset(batches.pop() as Uint8Array), Buffer.concat(batches)];
+    const all = [...batchesIn(await target.read(piece as never))];
+    const batches = all.slice(0, isTransactionLog(log.log) ? 3 : -1);
+    const next = all[batches.length];
+    const [end, bytes] = [next ? readBaseOffset(next) : log.end, Buffer.concat(batches)];
     const shorter = { hash: target.cipher.hash(bytes), bytes: bytes.length, start: 0, end };
     await target.write(shorter, bytes);
     return { ...log, end, pieces: [shorter] };

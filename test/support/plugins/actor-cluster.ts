@@ -10,6 +10,7 @@ import type { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { writeInt64 } from '../../../src/base/bytes.ts';
 import { CallboardError } from '../../../src/client/errors.ts';
 import type { ReceivedMessage } from '../../../src/client/received-message.ts';
+import type { End } from '../../../src/core/transaction/decide.ts';
 import { type FaultCode, fault } from '../../../src/model/faults.ts';
 import { id, type NodeId, type PartitionId } from '../../../src/model/ids.ts';
 import { MIB } from '../../../src/model/limits.ts';
@@ -49,6 +50,7 @@ interface Request extends Pick<Topic, 'name' | 'settings' | 'configText'> {
     readonly transaction: string;
     readonly epoch: number;
     readonly offsets: Offsets[];
+    readonly logged?: End['logged'];
     readonly places?: Omit<Offsets, 'offset'>[];
   };
 }
@@ -261,6 +263,8 @@ export class ActorCluster {
         return this.#stage(log, request);
       case 'chargeApp':
         return { type: 'pluginResult', result: { ok: true, value: null } };
+      case 'mayLogCommits':
+        return { type: 'pluginResult', result: { ok: true, value: true } };
       case 'ask':
       case 'transact':
         return this.#coordinate(request.ask);
@@ -278,7 +282,7 @@ export class ActorCluster {
   }
 
   /** The records enter their log at the commit. */
-  #stage(log: number, { transaction, bytes }: Request): object {
+  #stage(log: number, { transaction, bytes }: Pick<Request, 'transaction' | 'bytes'>): object {
     const open = this.#transactions.get(transaction.id);
     const contents = contentsOf(bytes, 16 * MIB);
     if (open?.epoch !== readProducerEpoch(bytes) || !contents.ok) return FENCED;
@@ -287,7 +291,8 @@ export class ActorCluster {
     return { type: 'appended', baseOffset: Number(this.#logs[log]?.length) + staged.length };
   }
 
-  #coordinate({ call, transaction, epoch, offsets, places = [...this.#offsets.values()] }: Request['ask']): object {
+  #coordinate(ask: Request['ask']): object {
+    const { call, transaction, epoch, offsets, logged, places = [...this.#offsets.values()] } = ask;
     const open = this.#transactions.get(transaction);
     const keyOf = ({ topic, partition }: Omit<Offsets, 'offset'>): string => `${topic}/${partition}`;
     if (call === 'committed')
@@ -297,13 +302,16 @@ export class ActorCluster {
       open?.offsets.push(...offsets);
       return { reply: { parts: [] } };
     }
+    const ends = logged?.batches.length ? logged.batches.map(([log]) => this.#logs[log]?.length) : undefined;
     if (call === 'end' && open !== undefined) {
+      for (const [log, bytes] of logged?.batches ?? []) this.#stage(log, { transaction: { id: transaction }, bytes });
+      for (const [topic, partition, offset] of logged?.offsets ?? []) open.offsets.push({ topic, partition, offset });
       for (const [log, records] of open.records) this.#logs[log]?.push(...records);
       for (const offset of open.offsets) this.#offsets.set(keyOf(offset), offset);
     }
     const next = (open?.epoch ?? 0) + 1;
     this.#transactions.set(transaction, { epoch: next, records: new Map(), offsets: [] });
-    return { result: { ok: true, value: { producer: 1, epoch: next } } };
+    return { result: { ok: true, value: { producer: 1, epoch: next, ends } } };
   }
 
   #find(name: string): Topic | undefined {
