@@ -5,7 +5,6 @@
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { MIB } from '../../src/model/limits.ts';
-import { collectBuffers } from '../threads/collector.ts';
 import { REASON_FD } from './limits.ts';
 
 export interface WorkerProcess<Out> {
@@ -57,7 +56,7 @@ export function startWorkerProcess<In, Out extends object>(
     reason ??= why;
     child.kill('SIGKILL');
   };
-  child.on('message', (message) => receive(message as In)).on('message', collectBuffers);
+  child.on('message', (message) => receive(message as In));
   child.on('error', (error) => kill(error.message));
   // Without free file descriptors, the child has no streams.
   child.stdio?.[REASON_FD]?.on('data', (text) => kill(String(text))).on('error', (error: Error) => kill(error.message));

@@ -5,6 +5,7 @@ import { brokerTime } from '../../../runtime/platform/broker-now.ts';
 import { deferred } from '../../../runtime/platform/promises.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import { startWorkerProcess, type WorkerProcess } from '../../../runtime/processes/worker-process.ts';
+import { collectBuffers } from '../../../runtime/threads/collector.ts';
 import type { Ask } from '../broker.ts';
 import type {
   FromWorker,
@@ -147,12 +148,14 @@ export class PluginInstance {
         this.#onStalls?.(message.stalls);
         break;
       case 'outcome':
+        collectBuffers();
         // A ping may be queued behind many batches.
         this.#silentMs = 0;
         this.#calls.get(message.id)?.(message.outcome);
         this.#calls.delete(message.id);
         break;
       case 'ask':
+        collectBuffers();
         this.#services.ask(message.to, message.message).then(
           (response) => this.#process.send({ type: 'response', id: message.id, response }),
           (error) => this.kill(`its request to ${message.to.name} failed: ${error}`),
