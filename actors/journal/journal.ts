@@ -66,7 +66,7 @@ class JournalActor implements Actor<Inbox> {
   /** A batch of the catalog waits to be written. It may be a deletion, so it may use the reserves of a full disk. */
   #hasCatalogBatch = false;
   readonly #reserveShare = (): ReserveShare => (this.#hasCatalogBatch ? 'all' : 'none');
-  /** Small batches were waiting when the last synchronous write ended. */
+  /** Small batches were waiting when the last durable write ended. */
   #isContended = false;
   #draining = false;
   /** Deadline of the next fsync for topics with `interval` durability. */
@@ -167,7 +167,7 @@ class JournalActor implements Actor<Inbox> {
   /** The batches received during one turn form one write group. */
   afterTurn(): void {
     if (this.#isStopping || this.#draining) this.#journal?.syncDue();
-    else if (!this.#yieldsToClients()) this.#journal?.advance();
+    else this.#journal?.advance(this.#yieldsToClients());
     this.#perform();
   }
 
@@ -417,7 +417,7 @@ class JournalActor implements Actor<Inbox> {
     const startedAt = this.#timer.begin();
     const written = (error: DiskError | null): void => {
       this.#timer.end(startedAt, durable);
-      this.#isContended = durable && journal.hasSmallQueue;
+      if (durable) this.#isContended = journal.hasSmallQueue;
       journal.written(this.#reportError(error), number);
     };
     withReserves(
@@ -433,6 +433,7 @@ class JournalActor implements Actor<Inbox> {
     const startedAt = this.#timer.begin();
     this.#file.sync((error) => {
       this.#timer.end(startedAt, true);
+      this.#isContended = journal.hasSmallQueue;
       journal.synced(this.#reportError(error));
     });
   }

@@ -61,10 +61,10 @@ export const BOUNDS: Readonly<Record<OperationName, readonly number[]>> = {
   'Jobs: the first add to a new queue': [8, 7, 19, 18, 22],
   'MQTT: QoS 1 until its ack, and then a subscription': [2, 1, 2, 1, 6],
   'Actors: ask': [4, 3, 4, 3, 7],
-  'Actors: five asks in turn': [20, 23, 21, 17, 42],
-  'Actors: from a topic through an actor to a topic': [5, 7, 5, 7, 9],
-  'Actors: through four actors to a topic': [11, 17, 13, 15, 20],
-  'Actors: through four actors of one partition to a topic': [11, 17, 11, 13, 24],
+  'Actors: five asks in turn': [20, 17, 21, 16, 42],
+  'Actors: from a topic through an actor to a topic': [5, 6, 5, 6, 9],
+  'Actors: through four actors to a topic': [11, 12, 13, 13, 20],
+  'Actors: through four actors of one partition to a topic': [11, 12, 11, 13, 24],
 };
 
 /** Until a standalone node serves requests. The simulation leaves out the opening of the data folder. */

@@ -102,6 +102,8 @@ export class Journal<Client> {
   #prepareFailed = false;
   /** A written group needs its fsync as soon as possible. */
   #syncWanted = false;
+  /** A client waits for that fsync. */
+  #isSyncAwaited = false;
   /** Writing is paused between {@link hold} and {@link release}, while a restarted partition's batches are read. */
   #holding = false;
   readonly #writeEpochs = new WriteEpochs();
@@ -138,12 +140,14 @@ export class Journal<Client> {
     return this.#cachedUntil !== null;
   }
 
+  /** The next durable write is due, and further batches could join it at little cost. */
   get hasSmallQueue(): boolean {
-    return this.#queue.isSmall;
+    return this.writesInBulk ? this.#syncWanted : this.#queue.isSmall;
   }
 
-  /** The next write would have only batches that no client waits for. */
+  /** The next durable write would have only batches that no client waits for. */
   get hasOnlyBackground(): boolean {
+    if (this.writesInBulk) return this.#syncWanted && !this.#isSyncAwaited;
     return this.#queue.isBackground && !this.#syncWanted;
   }
 
@@ -214,14 +218,15 @@ export class Journal<Client> {
 
   /**
    * Starts the next operation. Call it after queuing all available batches, so that one request is not split over two
-   * writes.
+   * writes. While `isYielding`, no durable write begins unless a flush interval requires it.
    */
-  advance(): void {
-    if (this.#syncing === null) this.#startNext();
+  advance(isYielding = false): void {
+    if (isYielding && !this.writesInBulk) return;
+    if (this.#syncing === null) this.#startNext(isYielding && this.#options.now() < this.#deadline);
     if (this.#syncing !== null && this.#mayWriteDuring(this.#syncing)) this.#writeGroup();
   }
 
-  #startNext(): void {
+  #startNext(isYielding: boolean): void {
     if (this.#inFlight.count > 0 || this.#isContinued) {
       if (this.#inFlight.count === 0 || this.#mayWriteConcurrently()) this.#writeGroup();
       return;
@@ -230,7 +235,8 @@ export class Journal<Client> {
       this.#flushForced = false;
       this.#retire();
     }
-    const isToSettle = this.#syncWanted || this.#holding || this.#refused.length > 0 || this.files.hasStaleTail;
+    const isSyncDue = this.#syncWanted && !isYielding;
+    const isToSettle = isSyncDue || this.#holding || this.#refused.length > 0 || this.files.hasStaleTail;
     if (isToSettle && this.#needsSync) {
       this.#sync();
       return;
@@ -383,9 +389,10 @@ export class Journal<Client> {
     for (const { client, partition, era: writeEpoch, upTo } of this.#unsynced.ack(requests))
       this.effects.push({ kind: 'stored', client, partition, era: writeEpoch, upTo, durable: false });
     let intervalMs = NEVER;
-    for (const { flushIntervalMs } of requests) {
+    for (const { flushIntervalMs, isBackground } of requests) {
       if (flushIntervalMs === 0) this.#syncWanted = true;
       else intervalMs = Math.min(intervalMs, flushIntervalMs);
+      this.#isSyncAwaited ||= flushIntervalMs === 0 && !isBackground;
     }
     // A seal has no batches.
     this.#syncWanted ||= requests.length === 0;
@@ -403,7 +410,7 @@ export class Journal<Client> {
   #sync(deadline = this.#deadline): void {
     assert(this.#syncing === null && this.#inFlight.count === 0, 'an fsync begins only when no I/O is in flight');
     this.#syncing = { number: this.#cover(), deadline, error: null };
-    this.#syncWanted = false;
+    this.#syncWanted = this.#isSyncAwaited = false;
     this.#deadline = NEVER;
     this.effects.push({ kind: 'sync' });
   }
@@ -460,7 +467,7 @@ export class Journal<Client> {
     const reason = storageFault(error);
     for (const written of this.#unsynced.lose()) this.#fail(written, reason);
     this.#syncing = null;
-    this.#syncWanted = false;
+    this.#syncWanted = this.#isSyncAwaited = false;
     this.#deadline = NEVER;
     this.#isContinued = false;
     this.#number = this.#durableNumber + 1;
