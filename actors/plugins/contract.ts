@@ -165,6 +165,8 @@ export type PluginGatewayRequest =
       | { readonly type: 'chargeApp'; readonly topic: string; readonly amount: number }
       /** → those of the topics that have a schema, or may have an interceptor. */
       | { readonly type: 'checkedTopics'; readonly topics: readonly string[] }
+      /** → `[PartitionId, Fault][]` for those of the partitions that would refuse a write now. */
+      | { readonly type: 'checkLogs'; readonly logs: readonly PartitionId[] }
       /** → the `NamedInterceptor[]` that guard moves into the topics, or null until the host knows the added plugins. */
       | { readonly type: 'findGuards'; readonly topics: readonly string[] }
       /** → whether this node leads the partition. */

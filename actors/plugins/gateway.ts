@@ -18,6 +18,7 @@ import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { askMailbox } from '../replies/contract.ts';
+import { findRefusals } from '../transactions/batch-check.ts';
 import { type TransactionsRequest, type TransactionsResponse, transactionsAddress } from '../transactions/contract.ts';
 import { mayLogCommits } from './commit-format.ts';
 import type {
@@ -162,6 +163,11 @@ class PluginGateway implements Actor<Inbox> {
         break;
       case 'checkedTopics':
         this.#respond(caller, ok(message.topics.filter((topic) => this.#plugins?.interceptCall(topic, true))));
+        break;
+      case 'checkLogs':
+        findRefusals(this.#context as Context<never>, metadata, message.logs, (refusals) =>
+          this.#respond(caller, ok(refusals)),
+        );
         break;
       case 'findGuards':
         this.#respond(caller, ok(this.#plugins ? this.#plugins.guardsOf(message.topics) : []));

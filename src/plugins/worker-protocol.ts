@@ -5,6 +5,7 @@ import type { Address, Message } from '../../runtime/actor.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { Credentials, Origin } from '../model/access/access.ts';
 import type { Declaration } from '../model/components/components.ts';
+import type { StuckActors } from '../model/components/keyed-actors.ts';
 import type { NamedInterceptor } from '../model/components/plugins.ts';
 import type { NodeId, PartitionId } from '../model/ids.ts';
 
@@ -130,6 +131,7 @@ export interface WorkerReport {
   readonly runsSingleton?: boolean;
   /** Why its keyed actors run on other nodes for now. */
   readonly waiting?: string | undefined;
+  readonly stuckActors?: StuckActors | undefined;
   /** The failures first, and then the longest waits. */
   readonly waits: readonly Wait[];
 }

@@ -142,6 +142,7 @@ export class MemoryBroker {
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':
         return { type: 'pluginResult', result: ok(true) };
+      case 'checkLogs':
       case 'checkedTopics':
       case 'findGuards':
         return { type: 'pluginResult', result: ok([]) };
@@ -162,6 +163,7 @@ export class MemoryBroker {
 
   #read(partition: PartitionId, { offset, bytesMax }: Extract<PartitionRequest, { type: 'read' }>): object {
     const [run = []] = runsOf(this.log(partition).slice(offset, offset + READ_MESSAGES_MAX), bytesMax);
+    if (run.length === 0) return { bytes: new Uint8Array(0), next: offset };
     const bytes = buildBatch(run, { producerId: id(0), producerEpoch: id(0), baseSequence: 0 });
     writeInt64(bytes, 0, offset);
     return { bytes, next: offset + run.length };

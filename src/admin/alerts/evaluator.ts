@@ -89,7 +89,7 @@ function describe(
   { name, severity, measure, above }: AlertRule,
   subject: string,
   value: number,
-  advice: string | undefined,
+  advice: Measurement['advice'],
 ): Omit<AlertEvent, 'id' | 'at'> {
   const state = value > above ? 'firing' : 'cleared';
   const text = `${name} ${state}: ${subject} has ${Number(value.toFixed(1))} ${MEASURES[measure].unit} (threshold ${above})`;
@@ -99,6 +99,6 @@ function describe(
     severity,
     subject,
     value,
-    text: advice && state === 'firing' ? `${text}. ${advice}` : text,
+    text: advice && state === 'firing' ? `${text}. ${typeof advice === 'string' ? advice : advice(subject)}` : text,
   };
 }

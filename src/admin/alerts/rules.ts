@@ -22,7 +22,7 @@ export interface Measurement {
   readonly values: ReadonlyMap<string, number | null>;
   readonly complete: boolean;
   /** Sentences for the text of an alert that fires. */
-  readonly advice?: string;
+  readonly advice?: string | ((subject: string) => string);
 }
 
 interface MeasureKind {
@@ -170,6 +170,16 @@ export const NEWER_MEASURES = {
     unit: 'seconds of failures of the remote store',
     manual: 'docs/guides/remote-storage.md#when-something-fails',
     read: storeFailures,
+  },
+  stuckActors: {
+    unit: 'actors that keep failing, and hold back their later messages',
+    manual: 'docs/guides/operating-actors.md#finding-a-stuck-actor',
+    read: ({ samples, complete }) => ({
+      values: totalsBy(samples, 'plugin_stuck_actors'),
+      complete,
+      advice: (plugin) =>
+        `One is ${samples.find(([name, labels]) => name === 'plugin_stuck_actors' && labels[0] === plugin)?.[1][1]}`,
+    }),
   },
 } satisfies Record<string, MeasureKind>;
 
@@ -384,6 +394,7 @@ export const DEFAULT_RULES: readonly AlertRule[] = [
   rule('mirror-lag', 'mirrorLagSeconds', 300, 60_000, 'warning'),
   rule('backup-overdue', 'backupAgeSeconds', 26 * 3_600, 0, 'warning'),
   rule('plugin-down', 'pluginsFailing', 0, 60_000, 'critical'),
+  rule('actors-stuck', 'stuckActors', 0, 15_000, 'warning'),
   rule('connector-failing', 'connectorsFailing', 0, 15_000, 'critical'),
 ];
 

@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import { Type } from '@sinclair/typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isJson } from '../../base/json.ts';
-import { deleteActor, migrateActor, migrateAllActors, setActor } from '../../client/actors/operations.ts';
+import { deleteActor, migrateActor, migrateAllActors, setActor, skipMessage } from '../../client/actors/operations.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { REPLY_REPEATED, REQUEST_ID_CHARS_MAX } from '../../model/components/actor-requests.ts';
 import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
@@ -22,6 +22,7 @@ const REPEATED_HEADER = 'callboard-repeated';
 
 const keyText = (description: string) => Type.String({ default: '', maxLength: KIB, description });
 const KEY = { key: Type.String({ minLength: 1, maxLength: KIB }) };
+const CHANGE = { access: 'delegated', query: KEY, body: DRY_RUN } as const;
 const MESSAGE = {
   access: 'delegated',
   rawBody: "The message's value.",
@@ -134,13 +135,18 @@ export function actorRoutes(api: Api): void {
   );
 
   api.post(
-    '/plugins/:name/actor/migrate',
-    {
-      summary: "Store a keyed actor's state in the running code's version",
-      access: 'delegated',
-      query: KEY,
-      body: DRY_RUN,
+    '/plugins/:name/actor/skip',
+    { ...CHANGE, summary: 'Make the message that a keyed actor is retrying a dead letter' },
+    async ({ session, params, query, body, reply, run }) => {
+      const actor = { plugin: params.name, key: query.key };
+      const outcome = await skipMessage(await session.client(), actor, body).catch(failing(reply, 409));
+      return { ...outcome, ...run.report(outcome.impact) };
     },
+  );
+
+  api.post(
+    '/plugins/:name/actor/migrate',
+    { ...CHANGE, summary: "Store a keyed actor's state in the running code's version" },
     async ({ session, params, query, body, reply, run }) => {
       const actor = { plugin: params.name, key: query.key };
       const outcome = await migrateActor(await session.client(), actor, body).catch(failing(reply, 409));

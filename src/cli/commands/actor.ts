@@ -11,6 +11,7 @@ import {
   migrateAllActors,
   NO_WAY_BACK,
   setActor,
+  skipMessage,
 } from '../../client/actors/operations.ts';
 import { REPLY_REPEATED } from '../../model/components/actor-requests.ts';
 import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
@@ -34,7 +35,7 @@ export function actorCommand(context: CommandContext): Command {
     'callboard actor list orders --retrying',
     'callboard actor state devices boiler',
   ]);
-  for (const define of [listCommand, stateCommand, askCommand, setCommand, deleteCommand, migrateCommand])
+  for (const define of [listCommand, stateCommand, askCommand, setCommand, skipCommand, deleteCommand, migrateCommand])
     parent.addCommand(withTimeout(define(context)));
   return parent;
 }
@@ -168,6 +169,19 @@ function parseAlarm(text: string): number | null {
   const at = /^[\d.]+[a-z]+$/.test(text) ? Date.now() + Math.round(parseDuration(text)) : parseTime(text);
   if (at > 0) return at;
   throw usage(`--alarm must be a delay such as 5min, a time such as 2027-03-01T08:00Z, now or none; it is "${text}"`);
+}
+
+function skipCommand(context: CommandContext): Command {
+  const summary = 'Make the message that an actor is retrying a dead letter, so that its later messages go on.';
+  return withDryRun(ofActor('skip', summary, 'orders A-17')).action(
+    async (plugin: string, key: string, { dryRun }, self: Command) => {
+      const { impact, ...result } = await withTimedClient(self, context, (client, limits) =>
+        skipMessage(client, { plugin, key }, { dryRun, ...limits }),
+      );
+      const subject = `the failing message of ${titleOf({ plugin, key })}`;
+      printOutcome(context, self, { result, impact, done: `Skipped ${subject}.`, planned: `Would skip ${subject}.` });
+    },
+  );
 }
 
 function deleteCommand(context: CommandContext): Command {

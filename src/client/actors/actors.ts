@@ -213,6 +213,15 @@ export class Actors<State = unknown> {
     return this.#change(key, { op: 'delete' }, options);
   }
 
+  /**
+   * Makes the message or alarm that an actor is retrying a dead letter, so that the actor goes on with its later messages.
+   * @throws CallboardError RESPONDER_FAILED if the actor is not retrying anything.
+   */
+  async skip(key: string, options: CallOptions = {}): Promise<ActorChanged> {
+    checkOptions(this.#host.connection.reporter, 'actors.skip()', options, STRICT_CALL_OPTIONS);
+    return this.#change(key, { op: 'skip' }, options);
+  }
+
   /** Stores an actor's state in the shape of the running code. Code with a lower `version` is refused from then on. */
   async migrate(key: string, options: CallOptions = {}): Promise<ActorChanged> {
     checkOptions(this.#host.connection.reporter, 'actors.migrate()', options, STRICT_CALL_OPTIONS);

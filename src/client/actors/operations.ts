@@ -1,6 +1,6 @@
-/** The operations that set, delete and migrate keyed actors. */
+/** The operations that set, delete and migrate keyed actors, and that skip their messages. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ActorChanged } from '../../model/components/actor-requests.ts';
+import { type ActorChange, type ActorChanged, NOTHING_TO_SKIP } from '../../model/components/actor-requests.ts';
 import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
 import { type Impact, noting } from '../../model/operations/impact.ts';
 import { messagesText } from '../../model/operations/impact-text.ts';
@@ -28,7 +28,7 @@ export const NO_WAY_BACK = 'Once a state of the new version is stored, code with
 async function change(
   client: Client,
   { plugin, key }: ActorAddress,
-  action: 'set' | 'delete' | 'migrate',
+  action: ActorChange['op'],
   run: DryRunOptions,
   apply: () => Promise<ActorChanged>,
 ): Promise<ActorChanged & { previous?: ActorSnapshot; notes: string[] }> {
@@ -43,7 +43,7 @@ async function change(
     ? { existed: (previous?.version ?? 0) > 0, waiting: previous?.waiting ?? 0 }
     : await apply();
   const isKnownAbsent = !changed.existed && !(run.dryRun && notes.length > 0);
-  if (isKnownAbsent) notes.push(`The actor ${run.dryRun ? 'has' : 'had'} no state.`);
+  if (isKnownAbsent && action !== 'skip') notes.push(`The actor ${run.dryRun ? 'has' : 'had'} no state.`);
   return { ...changed, ...(previous && { previous }), notes };
 }
 
@@ -71,6 +71,19 @@ export async function deleteActor(client: Client, actor: ActorAddress, run: DryR
   if (outcome.waiting > 0)
     notes.push(`A new actor with the initial state then handles ${messagesText(outcome.waiting)} that had to wait.`);
   return { ...outcome, impact: noting(...notes) };
+}
+
+export async function skipMessage(client: Client, actor: ActorAddress, run: DryRunOptions): Promise<ActorOutcome> {
+  const { notes, ...outcome } = await change(client, actor, 'skip', run, () =>
+    client.actors(actor.plugin).skip(actor.key, limitsOf(run)),
+  );
+  const retry = outcome.previous?.retry;
+  if (run.dryRun && retry === undefined && notes.length === 0)
+    throw new CallboardError('INVALID_REQUEST', NOTHING_TO_SKIP);
+  if (retry !== undefined) notes.push(`It has failed with: ${retry.error}`);
+  const later = outcome.waiting - Number(run.dryRun === true);
+  if (later > 0) notes.push(`The actor then handles ${messagesText(later)} that had to wait.`);
+  return { ...outcome, impact: noting(...notes, 'A redrive of the dead letter puts it behind those that came later.') };
 }
 
 export async function migrateActor(client: Client, actor: ActorAddress, run: DryRunOptions): Promise<ActorOutcome> {

@@ -96,6 +96,10 @@ export const METRICS = {
   ),
   plugin_up: gauge(['plugin'], '1 while the process of the plugin is running, also if the plugin is stalled.'),
   plugin_failing: gauge(['plugin'], '1 while an enabled plugin is down, has just crashed, or is stalled.'),
+  plugin_stuck_actors: gauge(
+    ['plugin', 'example'],
+    'Keyed actors that have failed more than five times in a row, or wait for memory. The example is a key with its error.',
+  ),
   plugin_restarts: counter(['plugin'], 'Failures of the plugin.'),
   plugin_memory_bytes: gauge(['plugin'], 'Resident memory of the plugin process.'),
   plugin_bypassed_batches: counter(['plugin'], 'Batches stored unchanged because the plugin was down.'),

@@ -48,8 +48,12 @@ export type ActorChange =
     }
   /** Removes the state and the alarms. */
   | { readonly op: 'delete' }
+  /** Makes the message or alarm that is being retried a dead letter. */
+  | { readonly op: 'skip' }
   /** Stores the state in the shape of the running code. */
   | { readonly op: 'migrate' };
+
+export const NOTHING_TO_SKIP = 'the actor is not retrying a message or an alarm';
 
 /** The JSON value of the reply to a change. */
 export interface ActorChanged {

@@ -40,6 +40,8 @@ export interface PartitionRecord {
    * that retention, backups and mirrors keep them. Reading continues at `readTo`.
    */
   readonly held?: { readonly from: number; readonly readTo: number } | undefined;
+  /** The operators' changes before this offset have been taken ahead of their turn, while memory was exhausted. */
+  readonly changesTo?: number | undefined;
   /** The busiest keys at the time `at`, each with its messages per second. */
   readonly hot?: readonly (readonly [string, number])[] | undefined;
   /** Present once the number of partitions has been raised. */
@@ -79,6 +81,8 @@ export interface StoredRetry {
   /** The failures of the first message. */
   readonly attempts: number;
   readonly error: string;
+  /** Present if the first message waits for memory instead: until this many bytes are free. It can be negative. */
+  readonly needsBytes?: number | undefined;
   /** Copies of the first waiting messages. Those of `extra.held` follow them. */
   readonly messages: readonly unknown[];
 }
@@ -96,7 +100,11 @@ export interface ActorExtra {
   /** Copies of the changes that wait for a running handler. */
   readonly changes?: readonly unknown[] | undefined;
   readonly failure?: ActorFailure | undefined;
+  /** For each alarm that a traced handler has set. */
+  readonly traces?: readonly (readonly [alarm: string, headers: TraceHeaders])[] | undefined;
 }
+
+export type TraceHeaders = readonly (readonly [name: string, value: string])[];
 
 /** The last message or alarm that an actor has given up on, or the last failed attempt of a repeating alarm. */
 export interface ActorFailure {
@@ -112,7 +120,7 @@ export interface ActorFailure {
 const MARK = '\n,';
 
 const hasExtra = ({ extra }: ActorRecord): boolean =>
-  extra !== undefined && (extra.alarms ?? extra.held ?? extra.changes ?? extra.failure) !== undefined;
+  extra !== undefined && (extra.alarms ?? extra.held ?? extra.changes ?? extra.failure ?? extra.traces) !== undefined;
 
 export function encodeActor(record: ActorRecord): string {
   const { alarm, version, state, retry, extra } = record;
@@ -122,6 +130,9 @@ export function encodeActor(record: ActorRecord): string {
 }
 
 export const NO_ACTOR: ActorRecord = { alarm: 0, version: 0, state: 'null', retry: undefined, extra: undefined };
+
+/** Whether the text is the record of a key that has no state. */
+export const isStateless = (text: string): boolean => text.startsWith('[0,0,');
 
 export function decodeActor(text: string | undefined): ActorRecord {
   if (text === undefined) return NO_ACTOR;
@@ -159,6 +170,13 @@ export const describeAlarms = (alarms: readonly StoredAlarm[], steppedMs: number
   alarms
     .map(([name, time, everyMs]) => ({ name, at: alarmTimeOf(time, steppedMs), ...(everyMs > 0 && { everyMs }) }))
     .sort((one, other) => one.at - other.at);
+
+/** The keys of one node whose first message has failed several times, or waits for memory. */
+export interface StuckActors {
+  readonly count: number;
+  /** One of those that have been stuck for the longest time, with its error. */
+  readonly example: string;
+}
 
 /** What a keyed actor has committed. */
 export interface ActorSnapshot<State = unknown> {

@@ -171,9 +171,10 @@ export class PluginHost {
     this.#declarations.check();
     this.#codeReport?.check();
     const plugins = this.#pluginList.all.concat(this.#validator ?? []);
-    const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed }): Sample[] => [
+    const samples = plugins.flatMap(({ status, isFailing, metrics, bypassed, stuckActors: stuck }): Sample[] => [
       ['plugin_up', [status.name], Number(status.state === 'running')],
       ['plugin_failing', [status.name], Number(isFailing)],
+      ...(stuck ? [['plugin_stuck_actors', [status.name, stuck.example], stuck.count] satisfies Sample] : []),
       ['plugin_restarts', [status.name], status.restarts],
       ['plugin_memory_bytes', [status.name], status.memoryBytes],
       ['plugin_bypassed_batches', [status.name], bypassed],

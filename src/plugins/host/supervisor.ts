@@ -2,6 +2,7 @@
 import type { PluginOutcome } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { Fifo } from '../../client/fifo.ts';
+import type { StuckActors } from '../../model/components/keyed-actors.ts';
 import { type PluginStatus, withPluginState } from '../../model/components/plugins.ts';
 import { STALL_MS, stalledSinceOf, withStalledState } from '../../model/components/stalls.ts';
 import { failed, ok } from '../../model/faults.ts';
@@ -247,6 +248,10 @@ export class PluginSupervisor {
       mailbox: this.#calls,
       crashes: this.#recentCrashes().length,
     };
+  }
+
+  get stuckActors(): StuckActors | undefined {
+    return this.#instance?.report.stuckActors;
   }
 
   get metrics(): readonly PluginMetric[] {

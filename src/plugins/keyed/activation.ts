@@ -6,7 +6,8 @@
  * finished as waiting, including the message whose handler is running. So no commit has to wait for a handler.
  *
  * The order of an actor's steps is: operators' changes, then alarms whose earlier messages are finished, then messages.
- * After a failure, only changes pass the failed message, unless that is the tick of a repeating alarm.
+ * After a failure, only changes pass the failed message, unless that is the tick of a repeating alarm. By default, a message
+ * is retried until it succeeds, unless its caller waits for the reply and so learns of the failure.
  */
 
 import { quoteShort } from '../../base/text.ts';
@@ -19,11 +20,13 @@ import {
   type ActorChanged,
   CHANGE_VALID_MS,
   type KeptReply,
+  NOTHING_TO_SKIP,
   REQUEST_ID,
   REQUEST_ID_CHARS_MAX,
   replyKeyOf,
 } from '../../model/components/actor-requests.ts';
 import { type ActorRecord, decodeActor, STATE_BYTES_MAX } from '../../model/components/keyed-actors.ts';
+import type { Fault } from '../../model/faults.ts';
 import { KIB } from '../../model/limits.ts';
 import { retryDelayMs } from '../../model/queues/queue-settings.ts';
 import type { Draft } from '../worker/publisher.ts';
@@ -41,11 +44,16 @@ import { applyChange } from './changes.ts';
 import type { CrashFinder } from './crash-finder.ts';
 import { type Queued, queuedOf, storedOf } from './envelope.ts';
 import { bytesOf, Mailbox, MESSAGE_OVERHEAD_BYTES } from './mailbox.ts';
-import { awaitsReply, type Failure, type Outputs, type Reply } from './outputs.ts';
+import { ACTOR_BYTES, type ActorMemory, EXISTING_MARGIN_BYTES, NO_MEMORY } from './memory.ts';
+import { awaitsReply, type Failure, isTemporary, type Outputs, type Reply } from './outputs.ts';
+import { startTrace, type Trace, withAlarmTraces, withTrace } from './trace.ts';
 import { Turn, type TurnScope } from './turn.ts';
 
 const CHANGES_BYTES_MAX = 2 * STATE_BYTES_MAX + 64 * KIB;
+const CANNOT_PUBLISH = 'cannot publish: ';
 const NO_BYTES = new Uint8Array(0);
+/** Estimates of what a named alarm, and the note of a waiting message, add to a record. */
+const [ALARM_BYTES, WAITING_BYTES] = [64, 256];
 
 /** An actor's due alarms fire once it has finished its messages before the offset. */
 export interface AlarmRelease extends DueLimits {
@@ -59,11 +67,14 @@ export interface ActivationScope extends TurnScope {
   /** By key. An entry outlasts the activation while the actor waits for a retry. */
   readonly releases: Map<string, AlarmRelease>;
   readonly replies: { readonly until: number };
+  readonly memory: ActorMemory;
   /** The store's text for a key. */
   stored(key: string): string | undefined;
   newOutputs(): Outputs;
   /** Counts bytes towards the size of the next commit. */
   charge(bytes: number): void;
+  /** Counts bytes as taken from the memory, until the next commit has measured them. */
+  reserve(bytes: number): void;
 }
 
 /** The failures of the first waiting message. */
@@ -72,6 +83,8 @@ interface Attempts {
   readonly error: string;
   /** In steady time. */
   readonly nextAt: number;
+  /** Set if the next attempt also waits until this much memory is free. */
+  readonly needsBytes?: number | undefined;
 }
 
 export interface Work {
@@ -92,6 +105,13 @@ export interface Work {
   replies?: Map<string, string>;
 }
 
+/** What a handler has done. */
+interface Outcome {
+  readonly record: ActorRecord;
+  readonly outgoing: readonly (Draft | Reply)[];
+  readonly replied: Buffer | null;
+}
+
 export type Status = 'running' | 'ready' | 'needsRead' | 'resting';
 
 const isPromise = (value: unknown): value is PromiseLike<unknown> =>
@@ -99,6 +119,9 @@ const isPromise = (value: unknown): value is PromiseLike<unknown> =>
 
 const requestIdOf = (message: ReceivedMessage): string | undefined =>
   message.headers.length === 0 ? undefined : message.header(REQUEST_ID) || undefined;
+
+const sizeOf = (key: string, { version, state, extra }: ActorRecord): number =>
+  version === 0 ? 0 : ACTOR_BYTES + key.length + state.length + ALARM_BYTES * (extra?.alarms?.length ?? 0);
 
 const checksumOf = ({ value }: ReceivedMessage): number => crc32c(value ?? NO_BYTES, 0);
 
@@ -133,6 +156,8 @@ export class Activation {
   /** Counts the calls of {@link undo}. The result of a handler that has run across one is dropped. */
   #undos = 0;
   #followsDeadLetter = false;
+  /** Why the last dead letter could not be written. Its message then waits instead. */
+  #letterRefusal: string | undefined;
 
   constructor(scope: ActivationScope, key: string, text: string | undefined) {
     const record = decodeActor(text);
@@ -144,18 +169,24 @@ export class Activation {
     this.#record = record;
     this.mailbox = new Mailbox(record);
     if (retry?.attempts && this.mailbox.length > 0)
-      this.#attempts = { count: retry.attempts, error: retry.error, nextAt: retry.at };
+      this.#attempts = { count: retry.attempts, error: retry.error, nextAt: retry.at, needsBytes: retry.needsBytes };
     this.#changes = record.extra?.changes?.map(queuedOf);
   }
 
   get status(): Status {
     if (this.#isRunning) return 'running';
-    if (this.#changes?.length) return 'ready';
-    const { time, releases } = this.#scope;
-    if (this.#attempts !== undefined && this.#attempts.nextAt > time.steadyNow()) return 'resting';
+    const { releases } = this.#scope;
+    const hasChanges = Boolean(this.#changes?.length);
+    if (!hasChanges && this.#isPausing) return 'resting';
     if (this.mailbox.head !== undefined) return 'ready';
     if (this.mailbox.unread > 0) return 'needsRead';
-    return releases.size > 0 && releases.has(this.key) ? 'ready' : 'resting';
+    return hasChanges || (releases.size > 0 && releases.has(this.key)) ? 'ready' : 'resting';
+  }
+
+  get #isPausing(): boolean {
+    if (this.#attempts === undefined) return false;
+    const { nextAt, needsBytes } = this.#attempts;
+    return needsBytes === undefined ? nextAt > this.#scope.time.steadyNow() : needsBytes > this.#scope.memory.freeBytes;
   }
 
   /** Returns the reason if the change is refused. */
@@ -203,10 +234,11 @@ export class Activation {
     if (!waits && record.retry === undefined) return record;
     const { copies, held } = this.mailbox.store(copyBytesMax, this.#attempts !== undefined);
     const { count = 0, error = '', nextAt } = this.#attempts ?? {};
+    const needsBytes = hasChanges ? undefined : this.#attempts?.needsBytes;
     const at = (!hasChanges && nextAt) || this.#scope.time.steadyNow();
     return {
       ...record,
-      retry: waits ? { at, attempts: count, error, messages: copies.map(storedOf) } : undefined,
+      retry: waits ? { at, attempts: count, error, needsBytes, messages: copies.map(storedOf) } : undefined,
       extra: { ...record.extra, held, changes: hasChanges ? this.#changes?.map(storedOf) : undefined },
     };
   }
@@ -214,8 +246,10 @@ export class Activation {
   /**
    * Goes back to before the work that was taken, because a topic has refused a part of it. From then on, the outputs of
    * each handler are checked, to find the one that fails.
+   * @param letterRefusal set if that part is a dead letter.
    */
-  undo(): void {
+  undo(letterRefusal?: string): void {
+    this.#letterRefusal = letterRefusal;
     const first = this.#committing as Work;
     const both = this.work === undefined ? [first] : [first, this.work];
     const all = (name: 'finished' | 'fired' | 'changes'): Queued[] => both.flatMap((work) => work[name] ?? []);
@@ -255,6 +289,7 @@ export class Activation {
     try {
       const change = queued.message.json() as ActorChange;
       const existed = this.#record.version > 0;
+      if (change?.op === 'skip') this.#skip();
       this.#record = { ...applyChange(this.#scope, this.key, this.#record, change), retry: this.#record.retry };
       const retried = this.#attempts && this.mailbox.head && alarmNameOf(tools, this.mailbox.head.message);
       const cleared = change.op === 'set' && change.alarm ? (change.alarm.name ?? '') : undefined;
@@ -265,6 +300,14 @@ export class Activation {
     } catch (error) {
       this.#notify(queued.message, { value: null, error: errorText(error), isRefused: true });
     }
+  }
+
+  #skip(): void {
+    const { head } = this.mailbox;
+    if (this.#attempts === undefined || head === undefined) throw new Error(NOTHING_TO_SKIP);
+    const refusal = this.#takeLetterRefusal();
+    if (refusal !== undefined) throw new Error(refusal);
+    this.#giveUp(head.message, `skipped after: ${this.#attempts.error}`, this.#attempts.count, true);
   }
 
   /** Puts a due alarm at the head of the mailbox, if its earlier messages are finished. */
@@ -278,7 +321,11 @@ export class Activation {
     work.release ??= release;
     const alarm = firstDue(this.#record, release);
     if (alarm !== undefined) {
-      const fired = { message: alarmMessage(tools, this.key, alarm), id: alarm[1], arrivedAt: time.steadyNow() };
+      const fired = {
+        message: alarmMessage(tools, this.key, this.#record, alarm),
+        id: alarm[1],
+        arrivedAt: time.steadyNow(),
+      };
       this.#record = afterFiring(this.#record, alarm, time);
       this.mailbox.addAlarm(fired);
       work.fired ??= [];
@@ -297,7 +344,7 @@ export class Activation {
     const crash = search.finder.verdictOn(search.stall, suspect);
     if (crash === undefined)
       return search.finder.alone(search.stall, suspect, () => (undos === this.#undos ? this.#call(queued) : undefined));
-    this.#failed(queued, `the handler ended the plugin's process: ${crash}`, true);
+    this.#failed(queued, `the handler ended the plugin's process: ${crash}`, 1);
     // The dead letter is committed at once, before another message can end the process.
     this.#scope.charge(Number.POSITIVE_INFINITY);
     return undefined;
@@ -327,55 +374,102 @@ export class Activation {
     const { tools } = this.#scope;
     const { behavior } = tools;
     const alarm = alarmNameOf(tools, queued.message);
+    const trace = startTrace(tools.name, this.key, queued.message);
     let turn: Turn | undefined;
     try {
       if (alarm !== undefined && behavior.alarm === undefined)
         throw new TypeError('an alarm is due, but there is no alarm handler');
       turn = new Turn(this.#scope, this.key, this.#record, alarm !== undefined, this.#attemptOf(queued.message));
-      const result = alarm === undefined ? behavior.receive(queued.message, turn) : behavior.alarm?.(turn, alarm);
-      if (this.#undos > 0 || isPromise(result)) return this.#await(queued, turn, result);
-      this.#succeeded(queued, turn, turn.finish(), this.#outgoingOf(queued, turn));
+      const result =
+        trace === undefined
+          ? this.#handle(queued, turn, alarm)
+          : trace.run(this.#handle.bind(this, queued, turn, alarm));
+      if (this.#checksOutputs || isPromise(result)) return this.#await(queued, turn, result, trace);
+      this.#succeeded(queued, this.#outcomeOf(queued, turn, trace));
+      trace?.end();
     } catch (error) {
       turn?.abandon();
+      trace?.end({ error });
       this.#failed(queued, error);
     }
     return undefined;
   }
 
-  async #await(queued: Queued, turn: Turn, result: unknown): Promise<void> {
+  #handle({ message }: Queued, turn: Turn, alarm: string | undefined): unknown {
+    const { behavior } = this.#scope.tools;
+    return alarm === undefined ? behavior.receive(message, turn) : behavior.alarm?.(turn, alarm);
+  }
+
+  /** A retry is checked too, or a topic that stays full would make each one run twice. */
+  get #checksOutputs(): boolean {
+    return this.#undos > 0 || this.#attempts?.error.startsWith(CANNOT_PUBLISH) === true;
+  }
+
+  async #await(queued: Queued, turn: Turn, result: unknown, trace: Trace | undefined): Promise<void> {
     const undos = this.#undos;
-    let record: ActorRecord;
-    let outgoing: (Draft | Reply)[];
+    let outcome: Outcome;
     try {
       await within(this.#scope.tools.deadlineMs, result);
-      record = turn.finish();
-      outgoing = this.#outgoingOf(queued, turn);
+      outcome = this.#outcomeOf(queued, turn, trace);
+      trace?.end();
     } catch (error) {
       turn.abandon();
+      trace?.end({ error });
       if (undos === this.#undos) this.#failed(queued, error);
       return;
     }
-    const checked = undos > 0 ? await this.#scope.newOutputs().prepare(outgoing) : [];
+    const checked = this.#checksOutputs ? await this.#scope.newOutputs().prepare(outcome.outgoing) : [];
     if (undos !== this.#undos) return;
-    for (const output of checked)
-      if (output !== null && 'code' in output) return this.#failed(queued, `cannot publish: ${output.message}`);
-    this.#succeeded(queued, turn, record, outgoing);
+    const refusal = checked.find((output): output is Fault => output !== null && 'code' in output);
+    if (refusal === undefined) this.#succeeded(queued, outcome);
+    else this.#failed(queued, CANNOT_PUBLISH + refusal.message, this.#limitAfter(queued.message, refusal));
   }
 
-  #outgoingOf({ message }: Queued, { drafts, replied }: Turn): (Draft | Reply)[] {
-    if (replied === undefined && !awaitsReply(this.#scope.tools, message)) return drafts;
+  /** A message waits for a topic without a limit. A caller is told of a full topic, but not of a failover. */
+  #limitAfter(message: ReceivedMessage, refusal: Fault): number | undefined {
+    const isTold = awaitsReply(this.#scope.tools, message) && ['QUEUE_FULL', 'DISK_FULL'].includes(refusal.code);
+    return isTemporary(refusal) && !isTold ? Number.POSITIVE_INFINITY : undefined;
+  }
+
+  /** @throws if the state or the reply cannot be stored. */
+  #outcomeOf({ message }: Queued, turn: Turn, trace: Trace | undefined): Outcome {
+    const { replied = null } = turn;
+    let [record, outgoing]: [ActorRecord, (Draft | Reply)[]] = [turn.finish(), turn.drafts];
+    if (trace !== undefined || record.extra?.traces) record = withAlarmTraces(record, this.#record, trace?.headers);
+    if (trace !== undefined)
+      outgoing = turn.drafts.map((draft) => ({ ...draft, headers: withTrace(draft.headers, trace.headers) }));
+    if (turn.replied !== undefined || awaitsReply(this.#scope.tools, message))
+      outgoing = [...outgoing, { request: message, key: this.key, value: replied, trace: trace?.headers }];
     if (replied && replied.length > STATE_BYTES_MAX && requestIdOf(message) !== undefined)
       throw new RangeError(`the reply has ${replied.length} bytes; with a request id the limit is ${STATE_BYTES_MAX}`);
-    return [...drafts, { request: message, key: this.key, value: replied ?? null }];
+    return { record, outgoing, replied };
   }
 
-  #succeeded({ message }: Queued, { replied }: Turn, record: ActorRecord, outgoing: readonly (Draft | Reply)[]): void {
+  /** Takes the memory for a handler's result. If there is none, it makes the message wait, and returns false. */
+  #reserve(queued: Queued, { record, replied }: Outcome): boolean {
+    const { tools, time, memory } = this.#scope;
+    const { message } = queued;
+    const replyBytes = requestIdOf(message) === undefined ? 0 : WAITING_BYTES + 1.5 * (replied?.length ?? 0);
+    const bytes = sizeOf(this.key, record) - sizeOf(this.key, this.#record) + replyBytes;
+    if (bytes <= 0) return true;
+    const needsBytes = Math.ceil(this.#record.version === 0 ? bytes : bytes - EXISTING_MARGIN_BYTES);
+    const fits = needsBytes <= memory.freeBytes;
+    if (fits) this.#scope.reserve(bytes);
+    else if (awaitsReply(tools, message) || tickFailuresOf(tools, message) !== undefined)
+      this.#failed(queued, NO_MEMORY);
+    else this.#wait({ count: this.#attemptOf(message), error: NO_MEMORY, nextAt: time.steadyNow(), needsBytes });
+    return fits;
+  }
+
+  #succeeded(queued: Queued, outcome: Outcome): void {
+    if (!this.#reserve(queued, outcome)) return;
+    const { record, outgoing, replied } = outcome;
     this.#scope.charge(record.state.length - this.#record.state.length);
     for (const output of outgoing) {
       this.#begin().outgoing.push(output);
       this.#scope.charge(MESSAGE_OVERHEAD_BYTES + (output.value?.length ?? 0));
     }
-    this.#keepReply(message, replied ?? null);
+    this.#keepReply(queued.message, replied);
     this.#pass();
     this.#record = record;
   }
@@ -391,7 +485,7 @@ export class Activation {
     this.#scope.charge(MESSAGE_OVERHEAD_BYTES + text.length);
   }
 
-  #failed(queued: Queued, thrown: unknown, isLast = false): void {
+  #failed(queued: Queued, thrown: unknown, attemptsMax = this.#attemptsMax(queued.message)): void {
     const { tools } = this.#scope;
     const { message } = queued;
     const error = errorText(thrown);
@@ -405,10 +499,19 @@ export class Activation {
     const handler = alarmNameOf(tools, message) === undefined ? 'receive' : 'alarm';
     tools.failures.report(handler, thrown, `for the key ${quoteShort(this.key)}`);
     const count = this.#attemptOf(message);
-    const isOver = count >= tools.plan.deliveriesMax || isLast || isFinal;
+    const isOver = count >= attemptsMax || isFinal;
     if (tickFailuresOf(tools, message) !== undefined) this.#tickFailed(message, error, count, isOver);
-    else if (isOver) this.#giveUp(message, error, count, isFinal);
+    else if (isOver) this.#giveUpOrPause(queued, error, count, isFinal);
     else this.#pause(queued, error, count);
+  }
+
+  #attemptsMax(message: ReceivedMessage): number {
+    const { tools } = this.#scope;
+    const isLimited =
+      tools.behavior.retry?.deliveriesMax !== undefined ||
+      awaitsReply(tools, message) ||
+      tickFailuresOf(tools, message) !== undefined;
+    return isLimited ? tools.plan.deliveriesMax : Number.POSITIVE_INFINITY;
   }
 
   #attemptOf(message: ReceivedMessage): number {
@@ -434,8 +537,13 @@ export class Activation {
   #pause({ arrivedAt }: Queued, error: string, count: number): void {
     const { tools, time } = this.#scope;
     const from = this.#followsDeadLetter ? (this.#attempts?.nextAt ?? arrivedAt) : time.steadyNow();
+    this.#wait({ count, error, nextAt: Math.max(1, from + retryDelayMs(tools.plan.backoff, count, 0)) });
+  }
+
+  #wait(attempts: Attempts): void {
     this.#begin();
-    this.#attempts = { count, error, nextAt: Math.max(1, from + retryDelayMs(tools.plan.backoff, count, 0)) };
+    if (this.#attempts === undefined) this.#scope.reserve(WAITING_BYTES + attempts.error.length);
+    this.#attempts = attempts;
   }
 
   /** Tells the caller. A message without one becomes a dead letter, so that it is not lost unseen. */
@@ -445,7 +553,19 @@ export class Activation {
       tools.api.count('requests_refused');
       this.#notify(message, { value: null, error, isRefused: true });
       this.#pass();
-    } else this.#giveUp(message, error, 1, true);
+    } else this.#giveUpOrPause(this.mailbox.head as Queued, error, this.#attemptOf(message), true);
+  }
+
+  #giveUpOrPause(queued: Queued, error: string, attempts: number, isRefused: boolean): void {
+    const refusal = this.#takeLetterRefusal();
+    if (refusal === undefined) this.#giveUp(queued.message, error, attempts, isRefused);
+    else this.#pause(queued, `${refusal}, after: ${error}`, attempts);
+  }
+
+  #takeLetterRefusal(): string | undefined {
+    const refusal = this.#letterRefusal;
+    this.#letterRefusal = undefined;
+    return refusal && `cannot write the dead letter: ${refusal}`;
   }
 
   #giveUp(message: ReceivedMessage, error: string, attempts: number, isRefused: boolean): void {
@@ -457,10 +577,8 @@ export class Activation {
     this.#followsDeadLetter = !isRefused;
   }
 
-  /** An actor without a state gets no record for this, or each invalid key would take memory for good. */
   #noteFailure(message: ReceivedMessage, error: string, attempts: number): void {
     const { tools } = this.#scope;
-    if (this.#record.version === 0) return;
     const alarm = alarmNameOf(tools, message);
     const failure = { at: tools.clock.now(), error, attempts, ...(alarm !== undefined && { alarm }) };
     this.#begin();
@@ -469,7 +587,7 @@ export class Activation {
 
   /** Finishes the first message. It stays in memory only if earlier work may still be undone. */
   #pass(): void {
-    const work = this.#committing?.outgoing.length ? this.#begin() : this.work;
+    const work = this.#committing?.outgoing.length || this.#committing?.failures ? this.#begin() : this.work;
     const queued = this.mailbox.shift();
     work?.finished.push(queued);
     this.#scope.charge(bytesOf(queued) - MESSAGE_OVERHEAD_BYTES);

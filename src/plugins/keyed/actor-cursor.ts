@@ -8,7 +8,8 @@
 import { setImmediate } from 'node:timers/promises';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
-import { PARTITION_KEY, type PartitionRecord } from '../../model/components/keyed-actors.ts';
+import { PARTITION_KEY, type PartitionRecord, type StuckActors } from '../../model/components/keyed-actors.ts';
+import type { Fault } from '../../model/faults.ts';
 import type { Offset } from '../../model/ids.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
@@ -18,9 +19,10 @@ import type { ActivationScope } from './activation.ts';
 import { ActorStore } from './actor-store.ts';
 import { Alarms } from './alarms.ts';
 import type { CrashFinder } from './crash-finder.ts';
-import { partitionOfActor, unseal } from './envelope.ts';
+import { type Envelope, partitionOfActor, unseal } from './envelope.ts';
 import { HeldReader } from './held-reader.ts';
 import { KeptReplies } from './kept-replies.ts';
+import { Lookahead } from './lookahead.ts';
 import type { ActorMemory } from './memory.ts';
 import { type Failure, type Outgoing, Outputs, type Reply } from './outputs.ts';
 import { PartitionClock } from './partition-clock.ts';
@@ -43,6 +45,8 @@ export interface PartitionServices {
   readonly versions: Versions;
   /** The replies that each store has beside its actors. */
   readonly replies: WeakMap<StoredValues, KeptReplies>;
+  /** Those that are open. */
+  readonly cursors: Set<ActorCursor>;
   committed(): void;
 }
 
@@ -58,12 +62,16 @@ export class ActorCursor implements Cursor {
   readonly #time: PartitionClock;
   readonly #scope: { -readonly [Name in keyof ActivationScope]: ActivationScope[Name] };
   readonly #scheduler: Scheduler;
+  readonly #reader: HeldReader;
   readonly #alarms: Alarms;
   readonly #replies: KeptReplies;
   readonly #openedAt = performance.now();
   /** As last committed. */
   #record: Omit<PartitionRecord, 'at'>;
   #committedOffset: Offset;
+  #changesTo: number;
+  /** The memory that the work since the last harvest has taken. */
+  #reservedBytes = 0;
   /** The records that no actor has taken. */
   #failures: Failure[] = [];
   #notices: Reply[] = [];
@@ -91,20 +99,30 @@ export class ActorCursor implements Cursor {
     this.#record = stored ?? { steppedMs: 0, version: 1 };
     this.offset = (this.#keepsHeld ? stored?.held?.readTo : offsetStore.offset) as Offset;
     this.#committedOffset = this.offset;
+    this.#changesTo = stored?.changesTo ?? 0;
     this.#replies = new KeptReplies(tools, time);
     services.replies.set(store, this.#replies);
     this.#scope = {
-      ...{ tools, time, replies: this.#replies },
+      ...{ tools, time, replies: this.#replies, memory: services.memory },
       search: undefined,
       releases: new Map(),
       stored: (key) => store.get(key),
       newOutputs: () => new Outputs(tools, partition.topic, partition.index),
       charge: (bytes) => this.#scheduler.charge(bytes),
+      reserve: (bytes) => {
+        this.#reservedBytes += bytes;
+        services.memory.reservedBytes += bytes;
+      },
     };
-    const reader = new HeldReader(tools, time, partition);
-    this.#scheduler = new Scheduler(this.#scope, reader, partition.topic.partitions.length);
+    this.#reader = new HeldReader(tools, time, partition);
+    this.#scheduler = new Scheduler(this.#scope, this.#reader, partition.topic.partitions.length);
     this.#alarms = new Alarms(this.#scope, services.watermark, store, this.#scheduler.residents);
     this.#store = new ActorStore(store, this.#alarms, this.#replies);
+    services.cursors.add(this);
+  }
+
+  get stuck(): StuckActors | undefined {
+    return this.#store.stuck;
   }
 
   get dueInMs(): number {
@@ -128,18 +146,20 @@ export class ActorCursor implements Cursor {
   }
 
   async advance(messages: Iterable<ReceivedMessage>, next: Offset): Promise<number> {
-    const scheduler = this.#scheduler;
+    const [scheduler, alarms] = [this.#scheduler, this.#alarms];
     await this.#exclusively(async () => {
       await this.#prepare();
-      if (next > this.offset || scheduler.hasWork) await this.#round(() => this.#deliver(messages, next), true);
+      const lookahead = this.#lookaheadFor(next);
+      if (lookahead !== undefined) await this.#round(() => this.#scan(lookahead), false);
+      else if (next > this.offset || scheduler.hasWork) await this.#round(() => this.#deliver(messages, next), true);
       this.#hasMoreAlarms = false;
-      const wakes = await this.#alarms.release(this.#partition.id, this.offset);
+      const wakes = await alarms.release(this.#partition.id, lookahead?.offset ?? this.offset);
       if (wakes) await this.#round(() => this.#wake(), false);
       if (this.#isCommitDue) await this.#commit();
       this.obstacle = this.#findObstacle(wakes);
       this.#endSearch(next, wakes);
     });
-    return 0;
+    return alarms.lookahead?.isAtEnd && this.idleMs !== 0 ? ROUND_MS : 0;
   }
 
   /** Lets the running handlers end, so that a key never has two. What they have done is committed, unless the partition has failed. */
@@ -148,6 +168,8 @@ export class ActorCursor implements Cursor {
     if (this.#isIntact && this.#scheduler.hasChanged)
       await Promise.allSettled([this.#exclusively(() => this.#commit())]);
     this.#withdraw?.();
+    this.#scope.reserve(-this.#reservedBytes);
+    this.#services.cursors.delete(this);
   }
 
   /** False after a reset of the group. The held messages are then read again like all others, or are skipped. */
@@ -165,7 +187,6 @@ export class ActorCursor implements Cursor {
     }
   }
 
-  /** Expired replies go before anything that needs memory, because the partition may have stopped for lack of it. */
   async #prepare(): Promise<void> {
     if (!this.#isLoaded) await this.#store.load(this.#keepsHeld);
     this.#isLoaded = true;
@@ -208,24 +229,55 @@ export class ActorCursor implements Cursor {
         continue;
       }
       if (this.#hasMovedAway(envelope.key, record.offset)) continue;
+      if (record.offset < this.#changesTo && envelope.message.topic === this.#tools.topics.control) continue;
       const hasRoom = (isFirst || !scheduler.isFull) && scheduler.hasRoom('reader');
+      const mustWait = !hasRoom && !scheduler.isBehind(envelope.key);
       if (
-        !hasRoom &&
-        !scheduler.isBehind(envelope.key) &&
-        (scheduler.isFull || !(await scheduler.awaitRoom('reader')))
+        this.#services.memory.isExhausted ||
+        (mustWait && (scheduler.isFull || !(await scheduler.awaitRoom('reader'))))
       ) {
         end = record.offset as Offset;
         break;
       }
       isFirst = false;
-      const error = scheduler.deliver(envelope, record, now);
-      if (error !== undefined)
-        this.#notices.push({ request: envelope.message, key: envelope.key, value: null, error, isRefused: true });
+      this.#deliverOne(envelope, record, now);
     }
     if (end === this.offset) return;
     this.#lastReadOffsets = end - this.offset;
     this.offset = end;
     if (this.#scope.search === undefined) scheduler.beginRound(BACKLOG_MS);
+  }
+
+  #deliverOne(envelope: Envelope, record: ReceivedMessage, now: number): void {
+    const error = this.#scheduler.deliver(envelope, record, now);
+    if (error !== undefined)
+      this.#notices.push({ request: envelope.message, key: envelope.key, value: null, error, isRefused: true });
+  }
+
+  /** Undefined unless the reader has to wait for memory. Each lookahead scans the whole backlog, so it fires all due alarms. */
+  #lookaheadFor(next: Offset): Lookahead | undefined {
+    const alarms = this.#alarms;
+    if (this.#services.memory.isExhausted && next > this.offset)
+      alarms.lookahead ??= new Lookahead(this.#reader, this.offset);
+    else if (alarms.lookahead !== undefined && !this.#hasMoreAlarms) alarms.lookahead = undefined;
+    return alarms.lookahead;
+  }
+
+  /** Takes the operators' changes ahead of their turn. */
+  async #scan(lookahead: Lookahead): Promise<void> {
+    const { residents } = this.#scheduler;
+    const holdsAlarms = (envelope: Envelope, record: ReceivedMessage): boolean => {
+      const { key, message } = envelope;
+      if (message.topic !== this.#tools.topics.control)
+        return this.#scope.stored(key) !== undefined || residents.has(key);
+      if (record.offset >= this.#changesTo && !this.#hasMovedAway(key, record.offset)) {
+        this.#changesTo = record.offset + 1;
+        this.#deliverOne(envelope, record, this.#time.steadyNow());
+      }
+      return false;
+    };
+    do await lookahead.scan(holdsAlarms);
+    while (!lookahead.isAtEnd && !this.#scheduler.isFull);
   }
 
   /** Only a reset of the group leads back to the messages from before the partition was split. */
@@ -257,6 +309,12 @@ export class ActorCursor implements Cursor {
 
   /** The transaction is fenced like any other, also if it has only alarms and leaves the offset as it is. */
   async #commit(): Promise<void> {
+    const reservedBytes = this.#reservedBytes;
+    await this.#commitHarvest();
+    this.#scope.reserve(-reservedBytes);
+  }
+
+  async #commitHarvest(): Promise<void> {
     const { memory, versions } = this.#services;
     const scheduler = this.#scheduler;
     const { hasResults } = scheduler;
@@ -264,10 +322,15 @@ export class ActorCursor implements Cursor {
     if (scheduler.running > 0) scheduler.beginRound();
     const { outputs, deadLetters } = await this.#outputsOf(harvests);
     this.#stage(harvests.splice(0));
-    const { changes, grownBytes, version } = this.#store.take();
-    memory.checkGrowth(grownBytes);
+    const { changes, version } = this.#store.take();
     const [before, record] = [this.#record, this.#nextRecord(version)];
-    if (changes.size > 0 || record.held || before.held || record.steppedMs !== before.steppedMs)
+    if (
+      changes.size > 0 ||
+      record.held ||
+      before.held ||
+      record.changesTo !== before.changesTo ||
+      record.steppedMs !== before.steppedMs
+    )
       changes.set(PARTITION_KEY, JSON.stringify({ ...record, at: this.#tools.clock.now() } satisfies PartitionRecord));
     this.progress?.awaits('the commit');
     await this.#offsetStore.commit((record.held?.from ?? this.offset) as Offset, changes, outputs);
@@ -284,6 +347,10 @@ export class ActorCursor implements Cursor {
     this.#store.stage(harvests, this.#tools.clock.monotonic());
     for (const harvest of harvests)
       if (this.#scheduler.release(harvest)) this.#alarms.addRetry(harvest.activation.key, harvest.record);
+    this.#store.stageExcessFailures(
+      this.#services.memory.failedKeysMax / this.#partition.topic.partitions.length,
+      this.#scheduler.residents,
+    );
   }
 
   #nextRecord(version: number): Omit<PartitionRecord, 'at'> {
@@ -293,6 +360,7 @@ export class ActorCursor implements Cursor {
       steppedMs: this.#time.steppedMs,
       version: Math.max(version, this.#record.version),
       held: heldFrom === undefined ? undefined : { from: heldFrom, readTo: this.offset },
+      changesTo: this.#changesTo > this.offset ? this.#changesTo : undefined,
       hot: hotKeys.report,
     };
   }
@@ -303,24 +371,41 @@ export class ActorCursor implements Cursor {
     const maker = this.#scope.newOutputs();
     const senders = harvests.filter(({ work }) => work?.outgoing.length);
     const results = await maker.prepare(senders.flatMap(({ work }) => work?.outgoing ?? []));
-    const outputs: Outgoing[] = [];
+    const sent: (readonly [Harvest, (Outgoing | Fault | null)[]])[] = [];
     let at = 0;
     for (const sender of senders) {
       const own = results.slice(at, at + (sender.work?.outgoing.length ?? 0));
       at += own.length;
-      if (own.some((result) => result !== null && 'code' in result))
-        this.#scheduler.undo(sender, this.#services.memory.hasRoomForCopies);
-      else for (const result of own) if (result !== null) outputs.push(result as Outgoing);
+      if (own.some((result) => result !== null && 'code' in result)) this.#undo(sender);
+      else sent.push([sender, own]);
     }
-    for (const { work } of harvests) {
-      if (work?.failures) for (const failure of work.failures) failures.push(failure);
-      if (work?.notices) for (const notice of work.notices) notices.push(notice);
+    const outputs = await maker.deadLetters(failures, 'delivery-limit');
+    const deadLetters = failures.length + (await this.#addDeadLetters(maker, harvests, outputs));
+    for (const [{ work }, own] of sent)
+      if (work !== undefined) for (const result of own) if (result !== null) outputs.push(result as Outgoing);
+    for (const { work } of harvests) if (work?.notices) for (const notice of work.notices) notices.push(notice);
+    return { outputs: outputs.concat(await maker.notices(notices)), deadLetters };
+  }
+
+  /** Returns their number. If they are refused, the work of their actors is undone. */
+  async #addDeadLetters(maker: Outputs, harvests: readonly Harvest[], outputs: Outgoing[]): Promise<number> {
+    const failed = harvests.filter(({ work }) => work?.failures !== undefined);
+    const failures = failed.flatMap(({ work }) => work?.failures ?? []);
+    const letters = await maker.deadLettersOrRefusal(failures);
+    if (typeof letters === 'string') {
+      for (const harvest of failed) this.#undo(harvest, letters);
+      return 0;
     }
-    const letters = await maker.deadLetters(failures, 'delivery-limit');
-    return { outputs: outputs.concat(letters, await maker.notices(notices)), deadLetters: failures.length };
+    for (const letter of letters) outputs.push(letter);
+    return failures.length;
+  }
+
+  #undo(harvest: Harvest, letterRefusal?: string): void {
+    this.#scheduler.undo(harvest, this.#services.memory.hasRoomForCopies, letterRefusal);
   }
 
   #findObstacle(hasWoken: boolean): string | undefined {
+    if (this.#alarms.lookahead !== undefined) return 'memory, because too many keys are waiting; raise plugin.memory';
     if (hasWoken || this.#alarms.dueInMs > 0) return this.#scheduler.running > 0 ? "its actors' handlers" : undefined;
     const { obstacle } = this.#services.watermark;
     return `the messages that precede its due alarms${obstacle === undefined ? '' : `: ${obstacle}`}`;

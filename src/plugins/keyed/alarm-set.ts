@@ -4,6 +4,7 @@ import { type ActorRecord, alarmsOf, type StoredAlarm } from '../../model/compon
 import { expect } from '../worker/definition.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';
+import { traceOfAlarm } from './trace.ts';
 
 const ALARMS_MAX = 100;
 const NAME_CHARS_MAX = 128;
@@ -76,8 +77,9 @@ export function withRetry(record: ActorRecord, name: string, failures: number, p
 }
 
 /** An alarm is handled and retried as a message whose topic is the repartition topic. */
-export function alarmMessage({ topics, clock }: KeyedTools, key: string, [name, , everyMs, failures = 0]: StoredAlarm) {
-  const headers = [];
+export function alarmMessage({ topics, clock }: KeyedTools, key: string, record: ActorRecord, alarm: StoredAlarm) {
+  const [name, , everyMs, failures = 0] = alarm;
+  const headers = traceOfAlarm(record, name).map(([key, value]) => ({ key, value: Buffer.from(value) }));
   if (name !== '') headers.push({ key: ALARM_NAME, value: Buffer.from(name) });
   if (everyMs > 0) headers.push({ key: TICK_FAILURES, value: Buffer.from(String(failures)) });
   const place = { topic: topics.repartition, partition: -1, offset: -1, timestamp: clock.now() };

@@ -1,4 +1,7 @@
-/** Decides which actors of a partition to wake: those whose retry is due, and those whose alarm no earlier message can move. */
+/**
+ * Decides which actors of a partition to wake: those whose retry is due, those that have waited for the memory that is now
+ * free, and those whose alarm no earlier message can move.
+ */
 
 import type { ActorRecord } from '../../model/components/keyed-actors.ts';
 import type { PartitionId } from '../../model/ids.ts';
@@ -6,9 +9,14 @@ import type { StoredValues } from '../worker/store.ts';
 import type { ActivationScope } from './activation.ts';
 import { firstTimeOf } from './alarm-set.ts';
 import { DueIndex, NEVER } from './due-index.ts';
+import type { Lookahead } from './lookahead.ts';
+import { type ActorMemory, EXISTING_MARGIN_BYTES } from './memory.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';
 import type { Watermark } from './watermark.ts';
+
+/** Other partitions free memory without notice. */
+const MEMORY_POLL_MS = 250;
 
 export class Alarms {
   readonly #tools: KeyedTools;
@@ -18,6 +26,10 @@ export class Alarms {
   readonly #retries: DueIndex;
   readonly #delays: DueIndex;
   readonly #dates: DueIndex;
+  readonly #memory: ActorMemory;
+  /** The bytes that each actor waits for, in the order in which they began to wait. */
+  readonly #needs = new Map<string, number>();
+  #lookahead: Lookahead | undefined;
   /** The partition has handled all messages that were stored before this monotonic time. */
   #handledTo = Number.NEGATIVE_INFINITY;
   /** The next value of `#handledTo`, which applies from an offset on. */
@@ -25,7 +37,7 @@ export class Alarms {
 
   /** @param residents the actors that are in memory, and look after their own retries. */
   constructor(
-    { tools, time, releases }: ActivationScope,
+    { tools, time, releases, memory }: ActivationScope,
     watermark: Watermark,
     store: StoredValues,
     residents: ReadonlyMap<string, unknown>,
@@ -34,13 +46,16 @@ export class Alarms {
     this.#time = time;
     this.#watermark = watermark;
     this.#releases = releases;
+    this.#memory = memory;
     // An actor whose alarms are released leaves the index until they have fired.
     const alarmIndex = (sign: 1 | -1): DueIndex =>
       new DueIndex(store, (record, key) =>
-        releases.size > 0 && releases.has(key) ? NEVER : firstTimeOf(record, sign),
+        (releases.size > 0 && releases.has(key)) || this.#lookahead?.mayHaveUnread(key)
+          ? NEVER
+          : firstTimeOf(record, sign),
       );
     this.#retries = new DueIndex(store, ({ retry }, key) =>
-      retry === undefined || residents.has(key) ? NEVER : retry.at,
+      retry === undefined || retry.needsBytes !== undefined || residents.has(key) ? NEVER : retry.at,
     );
     this.#delays = alarmIndex(1);
     this.#dates = alarmIndex(-1);
@@ -49,10 +64,24 @@ export class Alarms {
   /** No actor is due sooner. */
   get dueInMs(): number {
     const time = this.#time;
+    if (this.#hasFitting) return 0;
     return Math.min(
+      this.#needs.size > 0 ? MEMORY_POLL_MS : NEVER,
       Math.min(this.#retries.first, this.#delays.first) - time.steadyNow(),
       this.#dates.first - time.dateNow(),
     );
+  }
+
+  get lookahead(): Lookahead | undefined {
+    return this.#lookahead;
+  }
+
+  /** While it is set, the offset of {@link release} is that of the lookahead. Afterwards, alarms wait for the reader again. */
+  set lookahead(lookahead: Lookahead | undefined) {
+    this.#lookahead = lookahead;
+    if (lookahead !== undefined) return;
+    [this.#handledTo, this.#goal] = [Number.NEGATIVE_INFINITY, undefined];
+    for (const index of [this.#delays, this.#dates]) index.rebuild();
   }
 
   add(key: string, record: ActorRecord): void {
@@ -69,6 +98,8 @@ export class Alarms {
   /** For an actor that has left memory. */
   addRetry(key: string, record: ActorRecord): void {
     this.#retries.update(key, record);
+    if (record.retry?.needsBytes !== undefined) this.#needs.set(key, record.retry.needsBytes);
+    else if (this.#needs.size > 0) this.#needs.delete(key);
   }
 
   compact(): void {
@@ -89,7 +120,7 @@ export class Alarms {
     }
     if (this.#goal !== undefined && offset >= this.#goal.offset)
       [this.#handledTo, this.#goal] = [this.#goal.at, undefined];
-    return this.#limits().some(([index, limit]) => index.hasDue(limit));
+    return this.#hasFitting || this.#limits().some(([index, limit]) => index.hasDue(limit));
   }
 
   /**
@@ -97,6 +128,13 @@ export class Alarms {
    * @param offset the partition's read offset.
    */
   *take(offset: number): Generator<string, undefined> {
+    let { freeBytes } = this.#memory;
+    for (const [key, bytes] of this.#needs) {
+      if (bytes > freeBytes) break;
+      freeBytes -= bytes < 0 ? bytes + EXISTING_MARGIN_BYTES : bytes;
+      this.#needs.delete(key);
+      yield key;
+    }
     const limits = this.#limits();
     const release = { offset, delays: limits[1][1], dates: limits[2][1] };
     for (;;) {
@@ -107,6 +145,10 @@ export class Alarms {
       if (index !== this.#retries) this.#releases.set(key, release);
       yield key;
     }
+  }
+
+  get #hasFitting(): boolean {
+    return this.#needs.size > 0 && (this.#needs.values().next().value as number) <= this.#memory.freeBytes;
   }
 
   /** The monotonic time at which the first alarm became due. */

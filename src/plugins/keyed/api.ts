@@ -60,7 +60,7 @@ export interface KeyedBehavior<State, Options = Readonly<Record<string, unknown>
   readonly partitions?: number;
   /** How many async handlers of different keys may run at once in each partition. Default: 32. */
   readonly concurrency?: number;
-  /** Only the failing key waits for a retry. Default: 5 attempts, with pauses that double from 100 ms. */
+  /** Only the failing key waits. By default, an ask has 5 attempts and any other message no limit, with pauses from 100 ms to 30 s. */
   readonly retry?: { readonly deliveriesMax?: number; readonly backoff?: Backoff | string };
   /** For how long a repeat of a request id gets the first reply, from 1 s to 30 days. Default: `1h`. */
   readonly keepRepliesFor?: Duration;

@@ -13,10 +13,12 @@ export function applyChange(scope: TurnScope, key: string, record: ActorRecord, 
       return set(scope, record, change);
     case 'delete':
       return NO_ACTOR;
+    case 'skip':
+      return record;
     case 'migrate':
       return record.version === 0 ? record : new Turn(scope, key, record, false, 1).finish();
     default:
-      throw new TypeError('a change must be a JSON object whose op is set, delete or migrate');
+      throw new TypeError('a change must be a JSON object whose op is set, delete, skip or migrate');
   }
 }
 

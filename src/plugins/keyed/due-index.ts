@@ -71,7 +71,10 @@ export class DueIndex {
 
   /** Builds the heap again if alarms that were cleared or brought forward have left too many entries. */
   compact(): void {
-    if (this.size <= 1.25 * this.#store.size + SPARE_ENTRIES) return;
+    if (this.size > 1.25 * this.#store.size + SPARE_ENTRIES) this.rebuild();
+  }
+
+  rebuild(): void {
     [this.#times, this.#keys] = [[], []];
     for (const [key, text] of this.#store) if (holdsActor(key)) this.update(key, decodeActor(text));
   }

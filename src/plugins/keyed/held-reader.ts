@@ -40,7 +40,7 @@ export class HeldReader {
     end: number,
   ): Promise<ReadonlySet<Activation>> {
     const from = this.#startFor(needy);
-    const { records, next } = await this.#fetch(from, end);
+    const { records, next } = await this.fetch(from, end);
     const changed = new Set<Activation>();
     for (const record of records) {
       if (record.offset >= end) break;
@@ -75,7 +75,7 @@ export class HeldReader {
     return (Number.isFinite(ahead) ? ahead : lowest) as Offset;
   }
 
-  async #fetch(offset: Offset, end: number) {
+  async fetch(offset: Offset, end: number) {
     const { broker } = this.#tools;
     const { id, topic, index } = this.#partition;
     if (offset >= end) return { records: [], next: end };

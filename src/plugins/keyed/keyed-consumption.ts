@@ -6,7 +6,7 @@
  * repartition topic, with which it could read or forge the messages of other topics.
  */
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
-import { actorTopicsOf, PARTITION_KEY } from '../../model/components/keyed-actors.ts';
+import { actorTopicsOf, PARTITION_KEY, type StuckActors } from '../../model/components/keyed-actors.ts';
 import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
@@ -60,8 +60,14 @@ export class KeyedConsumption extends Consumption {
       watermark: new Watermark(tools, (topic) => topic.name !== tools.topics.repartition && this.reads(topic)),
       versions: this.versions,
       replies: new WeakMap(),
+      cursors: new Set(),
       committed: () => this.#measure(),
     };
+  }
+
+  override get stuckActors(): StuckActors | undefined {
+    const all = [...this.#services.cursors].flatMap(({ stuck }) => stuck ?? []);
+    return all[0] && { ...all[0], count: all.reduce((sum, { count }) => sum + count, 0) };
   }
 
   protected override async checkActors(): Promise<void> {
@@ -133,6 +139,7 @@ export class KeyedConsumption extends Consumption {
   #measure(): void {
     const { gauge } = this.#tools.actor.context;
     const { memory, replies } = this.#services;
+    memory.measure();
     const counts = this.stores.map(
       (store) => store.size - Number(store.has(PARTITION_KEY)) - (replies.get(store)?.size ?? 0),
     );

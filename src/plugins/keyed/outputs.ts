@@ -1,20 +1,24 @@
 /** Turns what actors have published, sent, replied and given up on into the records of a transaction. */
 
 import { quoteShort } from '../../base/text.ts';
+import { CallboardError } from '../../client/errors.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
 import { REPLY_REFUSED, REPLY_REPEATED } from '../../model/components/actor-requests.ts';
-import { isInbox } from '../../model/components/keyed-actors.ts';
+import { isInbox, type TraceHeaders } from '../../model/components/keyed-actors.ts';
 import { type Fault, fault } from '../../model/faults.ts';
+import type { PartitionId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import type { DeadLetterReason } from '../../model/queues/queue.ts';
 import { type DirectReply, isMailboxFor, REPLY_MAILBOX } from '../../model/replies.ts';
 import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
 import { headerBytes, PROPERTY, REPLY_ERROR, textHeader } from '../../records/properties.ts';
 import type { RecordHeader } from '../../records/record.ts';
+import { faultOf } from '../broker.ts';
 import { deadLettersOf } from '../worker/dead-letters.ts';
 import { type Draft, draftOf, type Output } from '../worker/publisher.ts';
 import { seal } from './envelope.ts';
 import type { KeyedTools } from './tools.ts';
+import { traceHeadersOf, withTrace } from './trace.ts';
 
 export interface Reply {
   readonly request: ReceivedMessage;
@@ -24,9 +28,14 @@ export interface Reply {
   readonly error?: string | undefined;
   readonly isRefused?: boolean | undefined;
   readonly isRepeated?: boolean;
+  /** Default: that of the request. */
+  readonly trace?: TraceHeaders | undefined;
 }
 
 export type Outgoing = Output | DirectReply;
+
+/** Whether the refusal says that a topic takes no messages for now, and nothing about this message. */
+export const isTemporary = ({ code, retryable }: Fault): boolean => retryable || code === 'QUEUE_FULL';
 
 export interface Failure {
   readonly message: ReceivedMessage;
@@ -78,12 +87,11 @@ export class Outputs {
         drafts.push(
           message.topic !== topics.inbox && isInbox(message.topic) ? await this.#ifStarted(message) : message,
         );
-    const results = (
-      await publisher.prepareEach(
-        drafts.filter((draft): draft is Draft => draft !== null && 'timestamp' in draft),
-        this.#spread,
-      )
-    ).values();
+    const prepared = await publisher.prepareEach(
+      drafts.filter((draft): draft is Draft => draft !== null && 'timestamp' in draft),
+      this.#spread,
+    );
+    const results = (await this.#ifWritable(prepared)).values();
     const now = clock.now();
     return drafts.map((draft) => {
       if (draft === null || !('timestamp' in draft)) return draft;
@@ -94,7 +102,26 @@ export class Outputs {
     });
   }
 
-  /** Also tells the callers that wait for a reply. */
+  /** A partition that is full or has no leader would refuse the whole commit, and so stop all keys. */
+  async #ifWritable(results: readonly (Output | Fault)[]): Promise<readonly (Output | Fault)[]> {
+    const { broker, topics } = this.#tools;
+    const distinct = new Set<PartitionId>();
+    for (const result of results) if ('log' in result && result.target.name !== topics.inbox) distinct.add(result.log);
+    if (distinct.size === 0) return results;
+    const refusals = new Map(await broker.gateway<[PartitionId, Fault][]>({ type: 'checkLogs', logs: [...distinct] }));
+    if (refusals.size === 0) return results;
+    return results.map((result) => {
+      const refusal = 'log' in result && refusals.get(result.log);
+      return refusal ? { ...refusal, message: `${result.target.name}: ${refusal.message}` } : result;
+    });
+  }
+
+  /** Like {@link deadLetters}, but returns the reason if they are refused. */
+  deadLettersOrRefusal(failures: readonly Failure[]): Promise<Outgoing[] | string> {
+    return this.deadLetters(failures, 'delivery-limit').catch((error) => faultOf(error).message);
+  }
+
+  /** Also tells the callers that wait for a reply. @throws CallboardError if a dead letter is refused. */
   async deadLetters(failures: readonly Failure[], reason: DeadLetterReason): Promise<Outgoing[]> {
     if (failures.length === 0) return [];
     const { broker, plan, publisher, clock } = this.#tools;
@@ -110,7 +137,9 @@ export class Outputs {
       }
     const asked = failures.filter(({ message }) => awaitsReply(this.#tools, message));
     const replies = asked.map(({ message, key, error }) => ({ request: message, key, value: null, error }));
-    return [...(await publisher.prepare(drafts)), ...(await this.notices(replies))];
+    const letters = await this.#ifWritable(await publisher.prepare(drafts));
+    for (const letter of letters) if ('code' in letter) throw CallboardError.from(letter);
+    return [...(letters as Output[]), ...(await this.notices(replies))];
   }
 
   /** Prepares replies that no handler has made, and drops those that are refused. */
@@ -134,8 +163,14 @@ export class Outputs {
     error,
     isRefused,
     isRepeated,
+    trace = traceHeadersOf(request),
   }: Reply): Promise<Draft | DirectReply | Fault | null> {
-    const headers: RecordHeader[] = request.headers.filter((header) => header.key === PROPERTY.correlationId);
+    const headers: RecordHeader[] = [
+      ...withTrace(
+        request.headers.filter((header) => header.key === PROPERTY.correlationId),
+        trace,
+      ),
+    ];
     if (error !== undefined) headers.push(textHeader(REPLY_ERROR, error));
     if (isRefused) headers.push(textHeader(REPLY_REFUSED, 'true'));
     if (isRepeated) headers.push(textHeader(REPLY_REPEATED, 'true'));

@@ -178,9 +178,9 @@ export class Scheduler {
   }
 
   /** Takes the work out of a harvest whose outputs were refused. */
-  undo(harvest: Harvest, mayCopy: boolean): void {
+  undo(harvest: Harvest, mayCopy: boolean, letterRefusal?: string): void {
     const resident = harvest.activation as Resident;
-    resident.undo();
+    resident.undo(letterRefusal);
     harvest.work = undefined;
     harvest.record = this.#store(resident, mayCopy);
     this.#schedule(resident);

@@ -169,7 +169,13 @@ export class SplitCursor implements Cursor {
 
   #recordsOfChildren(): Output[] {
     const { from, to } = this.#counts;
-    const text = JSON.stringify({ ...this.#record, held: undefined, hot: undefined, growth: undefined });
+    const text = JSON.stringify({
+      ...this.#record,
+      held: undefined,
+      hot: undefined,
+      growth: undefined,
+      changesTo: undefined,
+    });
     const records: Output[] = [];
     for (let child = this.#partition.index + from; child < to; child += from)
       records.push(this.#entryIn(child, PARTITION_KEY, text));

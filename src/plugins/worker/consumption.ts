@@ -3,7 +3,7 @@
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { coordinatorOf } from '../../core/group/hash.ts';
-import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
+import { actorTopicsOf, type StuckActors } from '../../model/components/keyed-actors.ts';
 import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { faultOf } from '../broker.ts';
@@ -44,6 +44,10 @@ export class Consumption implements TailedSource {
     // A singleton runs beside its group's coordinator, and so fails over with it.
     this.selection = { patterns, ...(isSingleton && { ledWith: coordinatorOf(group) as PartitionId }) };
     if (tools.plan.hasStore) Object.defineProperty(tools.actor.context, 'store', { get: refuseStore });
+  }
+
+  get stuckActors(): StuckActors | undefined {
+    return undefined;
   }
 
   /** The stores that this node has loaded, or is loading. */

@@ -155,6 +155,7 @@ export class RunningPlugin {
       ...(this.consumption && { consumed: { ...(this.#tailers[0] as Tailer).consumed } }),
       runsSingleton: this.singleton?.isRunning === true,
       waiting: this.consumption?.versions?.waiting,
+      stuckActors: this.consumption?.stuckActors,
       waits: [...this.#tailers, this.singleton, this.#unread, this.consumption?.versions]
         .flatMap((part) => part?.waits ?? [])
         .sort((one, other) => Number(other.isFailure) - Number(one.isFailure) || one.since - other.since)

@@ -61,6 +61,7 @@ const MEASURES: Readonly<Record<Measure, readonly [label: string, page?: (subjec
   nodesDown: ['Nodes down', clusterPage],
   setAsideFiles: ['Files of set-aside records', clusterPage],
   connectorsFailing: ['Nodes on which a connector is failing', connectorPage],
+  stuckActors: ['Keyed actors of a plugin that keep failing', searchIn('plugins')],
   pluginsFailing: ['Nodes on which a plugin is down or stalled', searchIn('plugins')],
   certificatesExpiring: [
     'Certificates that expire within 14 days',

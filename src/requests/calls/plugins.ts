@@ -35,7 +35,7 @@ const status = struct<PluginStatus>({
   waiting: optional(anyString),
 });
 
-export const ACTOR_ACTIONS = ['requestIds', 'set', 'delete', 'migrate'] as const;
+export const ACTOR_ACTIONS = ['requestIds', 'set', 'delete', 'migrate', 'skip'] as const;
 
 export const pluginCalls = {
   /** Only `remove` has a dry run, whose reply has the plugin's present status. */
@@ -68,7 +68,7 @@ export const pluginCalls = {
    */
   checkActors: destructiveCall({
     kind: 24,
-    effect: byAction({ requestIds: 'read', set: 'change', migrate: 'change', delete: 'destroy' }),
+    effect: byAction({ requestIds: 'read', set: 'change', migrate: 'change', skip: 'change', delete: 'destroy' }),
     needs: ({ name, action }) => {
       const { control, reply } = actorTopicsOf(name);
       return action === 'requestIds' ? [] : [need('write', 'topic', control), need('read', 'topic', reply)];

@@ -41,6 +41,7 @@ const notes = (members = '') =>
         if (text === 'exit') process.exit(1);
         if (text === 'timer') setImmediate(() => self.clearAlarm());
         if (text === 'typo') self.send('a', '', { actors: 'nots' });
+        if (text === 'publish') self.publish({ topic: 'full', value: 'x' });
         if (text === 'throw') throw new Error('not good');
         if (text === 'delete') return self.delete();
         if (/^\\d+(h|ms)$/.test(text)) return self.setAlarm(text);
@@ -106,12 +107,12 @@ test('a topic that actors read gains partitions only after their removal, which 
   t.is(await ask('b', ''), '(secret)'.repeat(4));
 });
 
-test('a partition waits at a dead letter that its topic cannot hold', async (t) => {
+test('a key waits at a dead letter that its topic cannot hold', async (t) => {
   const limit = (batchBytesMax: number) =>
     client.admin().alterTopic('plugin.notes.dlq', { settings: { batchBytesMax } });
   await limit(2_000);
   await client.actors('notes').send('heavy', 'throw', { headers: { padding: 'x'.repeat(3_000) } });
-  await until(async () => (await status('notes'))?.stalled?.some((text) => text.includes('a dead letter needs')));
+  await until(async () => (await client.actors('notes').state('heavy'))?.retry?.error.includes('a dead letter needs'));
   await limit(2 ** 24);
   t.is(await ask('heavy', 'next'), 'next');
 });
@@ -229,11 +230,50 @@ test('a change that would strand the state is refused, and the old code keeps ru
     await t.throwsAsync(client.admin().alterTopic(topic, { partitions: 3 }), { code: 'INVALID_SETTING' });
 });
 
-test('actors that fill their memory stop before the process does, and name the setting', async (t) => {
+test('a key waits for a full topic, an alert names it, and an operator skips its message', async (t) => {
+  const [admin, actors] = [client.admin(), client.actors('notes')];
+  const api = (route: string, body?: object) =>
+    fetch(`http://127.0.0.1:${node.admin.port}/api/v1/${route}`, {
+      method: body ? 'PUT' : 'GET',
+      headers: { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}`, 'content-type': 'application/json' },
+      ...(body && { body: JSON.stringify(body) }),
+    }).then((response) => response.text());
+  await api('alerts/rules/actors-stuck', { measure: 'stuckActors', above: 0, forMs: 0 });
+  await admin.createTopic('full', { partitions: 1, settings: { unconsumedBytesMax: 1_000 } });
+  await admin.queues.declare('full', { topics: 'full' });
+  await until(() =>
+    client
+      .producer()
+      .send({ topic: 'full', value: 'x'.repeat(2_000) })
+      .then(() => false, Boolean),
+  );
+  for (const value of ['publish', 'next']) await actors.send('stuck "one"', value);
+  for (const key of numbers(4)) t.regex(String(await ask(`beside ${key}`, 'a')), /a$/);
+  await until(async () =>
+    /actors-stuck firing: notes has 1 .*stuck .*one.*cannot publish: full: /.test(await api('alerts')),
+  );
+
+  const skip = (...flags: string[]) =>
+    runCli(['actor', 'skip', 'notes', 'stuck "one"', ...flags], {
+      ...{ CALLBOARD_SERVER: `127.0.0.1:${node.native.port}`, CALLBOARD_USER: 'admin', CALLBOARD_PASSWORD: PASSWORD },
+    });
+  t.regex((await skip('--dry-run')).text, /Would skip.*unconsumedBytesMax.*handles 1 message/s);
+  t.regex((await skip()).text, /^Skipped/);
+  t.is(await ask('stuck "one"', ''), 'next');
+  for (const flags of [[], ['--dry-run']]) t.regex((await skip(...flags)).text, /is not retrying/);
+  await until(
+    async () =>
+      (await api('alerts')).includes('actors-stuck cleared') || !(await api('alerts')).includes('actors-stuck firing'),
+  );
+});
+
+test('actors that fill their memory wait before the process dies, name the setting, and can be deleted', async (t) => {
   const before = await status('notes');
   await client.producer().sendBatch(numbers(600).map((key) => ({ topic: 'in', key, value: 'large' })));
-  await until(async () => (await status('notes'))?.stalled?.some((text) => text.includes('raise plugin.memory')));
-  t.like(await status('notes'), { state: 'stalled', restarts: before?.restarts });
+  const actors = client.actors('notes');
+  await until(async () => (await actors.state('599'))?.retry?.error.includes('raise plugin.memory'));
+  t.like(await actors.delete('g'), { existed: true });
+  t.like(await status('notes'), { state: 'running', restarts: before?.restarts });
   await client.admin().changePlugin('notes', 'remove');
 });
 

@@ -361,7 +361,7 @@ const SCENARIOS: Scenarios = {
   },
 
   checkActors: {
-    ...harmless('requestIds', 'set', 'migrate'),
+    ...harmless('requestIds', 'set', 'migrate', 'skip'),
     // The call only admits the deletion, which the library then sends to the plugin as a message.
     async delete(key) {
       const [name, actors] = ['accounts', client.actors('accounts')];

@@ -1,11 +1,13 @@
 /**
  * Keyed actors whose handlers are slow, fail, or publish what is refused, with floods, repeated requests, alarms and
  * operators' changes. Commits fail and the process restarts at seeded moments, while the test decides when a handler ends.
+ * Topics refuse writes for a while. With odd seeds, failing messages have no limit of attempts, and an operator skips them.
  */
 import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
 import { REQUEST_ID } from '../../../src/model/components/actor-requests.ts';
+import { fault } from '../../../src/model/faults.ts';
 import { defineActors, type KeyedActor, UnrecoverableError } from '../../../src/plugins/index.ts';
 import { sized } from '../../support/long.ts';
 import { ActorWorld } from '../../support/plugins/actor-world.ts';
@@ -29,7 +31,7 @@ async function simulate(seed: number) {
   const handle = ({ id, kind }: Order, self: KeyedActor<State>) => {
     self.state.count++;
     self.publish({ topic: 'handled', value: `${self.key} ${id}` });
-    if (kind === 'poison' || (kind === 'flaky' && self.attempt < 3)) throw new Error('failed');
+    if (kind === 'poison' || (kind === 'flaky' && self.attempt < 3)) throw new Error(kind);
     if (kind === 'final') throw new UnrecoverableError('refused');
     if (kind === 'refused') self.publish({ topic: 'handled', partition: 99, value: 'refused' });
     if (kind === 'alarm' && self.alarms.length < 90) self.setAlarm(id % 900, { name: String(id) });
@@ -39,6 +41,7 @@ async function simulate(seed: number) {
   const plugin = defineActors({
     name: 'box',
     partitions: 2,
+    retry: { backoff: '100ms..1s', ...(seed % 2 === 0 && { deliveriesMax: 5 }) },
     concurrency: 1 + random.below(4),
     initial: () => ({ count: 0 }),
     receive(message, self) {
@@ -65,6 +68,18 @@ async function simulate(seed: number) {
     orders.push(order);
     send(order);
   };
+  const skips = new Map<string, string>();
+  /** Each key has one skip under way, so that none hits a later message. */
+  const skipHopeless = () => {
+    const replies = world.broker.published.filter(({ topic }) => topic === REPLY);
+    const answered = new Set([undefined, ...replies.map((reply) => reply.header('correlation-id'))]);
+    for (const { key, retry } of world.actors()) {
+      if (!/poison|not 99/.test(String(retry?.error)) || !answered.has(skips.get(key))) continue;
+      skips.set(key, `skip ${key} ${world.elapsedMs}`);
+      const headers = { 'reply-to': REPLY, 'correlation-id': String(skips.get(key)) };
+      world.append({ topic: 'plugin.box.control', key, headers, value: '{"op":"skip"}' });
+    }
+  };
   const repeats: Order[] = [];
   for (let tick = 0; tick < 120; tick++) {
     world.elapsedMs += 100;
@@ -78,14 +93,21 @@ async function simulate(seed: number) {
     }
     if (random.below(10) === 0) world.append({ topic: 'plugin.box.control', key, value: '{"op":"migrate"}' });
     if (random.below(25) === 0) await world.start();
+    if (random.below(15) === 0)
+      world.refusals.set(pick(['handled', 'fired', 'plugin.box.dlq']), fault('UNAVAILABLE', 'down'));
+    if (random.below(5) === 0) world.refusals.clear();
+    if (seed % 2 === 1 && tick % 3 === 0) skipHopeless();
     for (let steps = random.below(12); steps > 0; steps--)
       if (random.below(3) > 0) await world.run(pick(world.partitions), 1 + random.below(300));
       else await setImmediate(running.splice(random.below(running.length + 1), 1)[0]?.());
   }
   isDraining = true;
+  world.refusals.clear();
   for (const resolve of running) resolve();
-  for (let round = 0; round < 500 && (round < 3 || world.actors().some((one) => one.waiting || one.alarms)); round++)
+  for (let round = 0; round < 500 && (round < 3 || world.actors().some((one) => one.waiting || one.alarms)); round++) {
+    if (seed % 2 === 1) skipHopeless();
     await world.settle(await setImmediate(1_000));
+  }
   return { world, orders, repeats };
 }
 

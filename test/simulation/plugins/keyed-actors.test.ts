@@ -62,6 +62,7 @@ test.serial(
       const watchdog = defineActors({
         name: 'watchdog',
         from: { topics: 'beats' },
+        retry: { deliveriesMax: 5 },
         initial: (): number[] => [],
         async receive(message, self) {
           const tick = Number(message.text());

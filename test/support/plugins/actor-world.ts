@@ -8,8 +8,10 @@ import {
   PARTITION_KEY,
   snapshotOf,
 } from '../../../src/model/components/keyed-actors.ts';
+import { type Fault, ok } from '../../../src/model/faults.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../../../src/model/ids.ts';
 import { type Ask, Broker } from '../../../src/plugins/broker.ts';
+import { MeteredValues } from '../../../src/plugins/keyed/memory.ts';
 import type { Consumption } from '../../../src/plugins/worker/consumption.ts';
 import { checkDefinition } from '../../../src/plugins/worker/definition.ts';
 import type { OffsetStore } from '../../../src/plugins/worker/offset-store.ts';
@@ -31,12 +33,18 @@ export class ActorWorld {
   fault: () => 'before' | 'after' | undefined = () => undefined;
   /** How often actors have read messages that they hold by position. */
   reads = 0;
+  /** The topics that refuse all writes. */
+  readonly refusals = new Map<string, Fault>();
   readonly #plugin: unknown;
+  readonly #memoryBytes: number;
   readonly #stores = new Map<PartitionId, StoredValues>();
   readonly #cursors = new Map<PartitionId, Cursor>();
+  /** Those that cannot read on for now. */
+  readonly #blocked = new Set<PartitionId>();
   #consumption!: Consumption;
 
-  constructor(plugin: unknown) {
+  constructor(plugin: unknown, memoryBytes = 2 ** 29) {
+    this.#memoryBytes = memoryBytes;
     this.#plugin = plugin;
     this.time.start(null);
   }
@@ -50,7 +58,7 @@ export class ActorWorld {
   /** Starts a new process on what is committed. */
   async start(): Promise<this> {
     const { time } = this;
-    const limits = { deadlineMs: 600_000, memoryBytes: 2 ** 29, transactionMs: 600_000 };
+    const limits = { deadlineMs: 600_000, memoryBytes: this.#memoryBytes, transactionMs: 600_000 };
     const running = new RunningPlugin(
       { definition: checkDefinition(this.#plugin), options: {} },
       {
@@ -69,6 +77,7 @@ export class ActorWorld {
     );
     await running.start([]);
     this.#consumption = running.consumption as Consumption;
+    Object.defineProperty(this.#consumption, 'stores', { get: () => [...this.#stores.values()] });
     this.#cursors.clear();
     return this;
   }
@@ -79,8 +88,20 @@ export class ActorWorld {
     if (request.type === 'read' && Number(offset) < (this.broker.offsets.get(id(Number(to.name.split('/')[1]))) ?? 0))
       throw new Error(`offset ${offset} is read after it was committed`);
     if (request.type === 'read') this.reads++;
-    return this.broker.ask(to, request);
+    if (request.type !== 'checkLogs') return this.broker.ask(to, request);
+    const refused = [...this.refusals].flatMap(([name, fault]) =>
+      this.broker.topic(name).partitions.map((log) => [log, fault]),
+    );
+    return Promise.resolve({ type: 'pluginResult', result: ok(refused) });
   };
+
+  get stuck() {
+    return this.#consumption.stuckActors;
+  }
+
+  get storedBytes(): number {
+    return [...this.#stores.values()].reduce((sum, store) => sum + (store as MeteredValues).bytes, 0);
+  }
 
   named(suffix: string): LedPartition {
     return this.partitions.find(({ topic }) => topic.name.endsWith(suffix)) as LedPartition;
@@ -89,6 +110,10 @@ export class ActorWorld {
   /** The keys of the state topic. */
   get storedKeys(): string[] {
     return [...this.#stores.values()].flatMap((store) => [...store.keys()]);
+  }
+
+  get storedTexts(): string[] {
+    return [...this.#stores.values()].flatMap((store) => [...store.values()]);
   }
 
   append(message: OutgoingMessage): void {
@@ -113,10 +138,13 @@ export class ActorWorld {
       this.#cursors.get(partition.id) ?? this.#consumption.cursorOn(partition, this.#offsetStoreOf(partition));
     this.#cursors.set(partition.id, cursor);
     const messages = this.broker.log(partition.id).slice(cursor.offset, cursor.offset + count);
-    await cursor.advance(messages, id(cursor.offset + messages.length)).catch((error) => {
+    const waitMs = await cursor.advance(messages, id(cursor.offset + messages.length)).catch((error) => {
       if (error !== INJECTED) throw error;
+      void cursor.close?.();
       this.#cursors.delete(partition.id);
     });
+    if (waitMs) this.#blocked.add(partition.id);
+    else this.#blocked.delete(partition.id);
   }
 
   /** Moves the clock, and runs until nothing is left to do but to wait for handlers. */
@@ -124,14 +152,14 @@ export class ActorWorld {
     this.elapsedMs += ms;
     const hasWork = ({ id }: LedPartition): boolean => {
       const { offset = -1, dueInMs = 1 } = this.#cursors.get(id) ?? {};
-      return offset < this.broker.log(id).length || dueInMs <= 0;
+      return !this.#blocked.has(id) && (offset < this.broker.log(id).length || dueInMs <= 0);
     };
     do for (const partition of this.partitions) await this.run(partition);
     while (this.partitions.some(hasWork));
   }
 
   #offsetStoreOf({ id: log }: LedPartition): OffsetStore {
-    const store = this.#stores.get(log) ?? new Map();
+    const store = this.#stores.get(log) ?? new MeteredValues();
     this.#stores.set(log, store);
     return {
       offset: this.broker.offsets.get(log) ?? id<Offset>(0),
@@ -141,6 +169,7 @@ export class ActorWorld {
       commit: async (offset, changes, outputs) => {
         const fault = this.fault();
         if (fault === 'before') throw INJECTED;
+        if (outputs.some((output) => 'target' in output && this.refusals.has(output.target.name))) throw INJECTED;
         this.broker.offsets.set(log, offset);
         applyChanges(store, changes);
         for (const output of outputs)

@@ -234,6 +234,7 @@ const API: Record<string, HttpRow> = {
   'GET /plugins/:name/actors': ['describe topic plugin.p.state', MISSING],
   'PATCH /plugins/:name/actor': [CHANGE_ACTORS, { query: 'key=k', body: { state: 1 }, ...MISSING }],
   'DELETE /plugins/:name/actor': [CHANGE_ACTORS, { query: 'key=k', ...MISSING }],
+  'POST /plugins/:name/actor/skip': [CHANGE_ACTORS, { query: 'key=k', ...MISSING }],
   'POST /plugins/:name/actor/migrate': [CHANGE_ACTORS, { query: 'key=k', ...MISSING }],
   'POST /plugins/:name/actors/migrate': [CHANGE_ACTORS, MISSING],
   'POST /plugins/:name/actor/send': ['write topic plugin.p.inbox', { query: 'key=k', ...MISSING }],

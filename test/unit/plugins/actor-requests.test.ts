@@ -94,6 +94,7 @@ test('the ticks that a stopped plugin has missed become one', async (t) => {
 
 test('the dead letter of a named alarm is redriven under its name', async (t) => {
   const plugin = await start({
+    retry: { deliveriesMax: 5 },
     receive: (_, self) => self.setAlarm(1, { name: 'remind' }),
     alarm: (self, name) => (self.now() < MINUTE ? JSON.parse('') : ring(self, name)),
   });

@@ -24,6 +24,7 @@ const appender = (members: Partial<ActorsDefinition<string>> = {}) =>
     name: 'a',
     partitions: 1,
     from: { topics: 'in' },
+    retry: { deliveriesMax: 5 },
     initial: () => '',
     receive(message, self) {
       self.state += message.text();

@@ -8,6 +8,7 @@ export default defineActors({
   from: { topics: 'payments' },
   initial: () => ({ count: 0 }),
   receive(message, self) {
+    if (message.text() === 'fail') throw new Error('this message always fails');
     const id = message.json<{ id?: number } | null>()?.id;
     if (id !== undefined) {
       const effect = { consumer: 'accounts', id, key: self.key, count: ++self.state.count };

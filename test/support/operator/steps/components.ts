@@ -1,4 +1,6 @@
 /** Steps on plugins and connectors. */
+import { randomUUID } from 'node:crypto';
+import { until } from '../../until.ts';
 import { TABLES } from '../application.ts';
 import { type Consumer, isComponent, isConnector, isPlugin } from '../consumers.ts';
 import type { Forms, Operator } from '../operator.ts';
@@ -87,6 +89,21 @@ async function repairActor(operator: Operator, consumer: Consumer, count: number
     if (answer !== undefined && answer.json() !== expected)
       app.report('wrong state', name, `after "${forms.cli}", the actor says ${answer.text()}, and not ${expected}`);
   }
+  await skipMessage(operator, name, holds.size === 0);
+}
+
+/** A message that always fails holds its key, until the operator skips it. */
+async function skipMessage(operator: Operator, name: string, isRunning: boolean): Promise<void> {
+  const { app } = operator;
+  const [actors, key] = [app.client.actors(name), `failing-${randomUUID()}`];
+  const isRetrying = async () => (await actors.state(key))?.retry !== undefined;
+  const hasFailed = () => actors.send(key, 'fail').then(() => until(isRetrying, { timeoutMs: 10_000 }));
+  if (!isRunning || !(await hasFailed().catch(() => false))) return;
+  const api = ['POST', `/plugins/${name}/actor/skip?key=${key}`, {}] as const;
+  const hasRun = await operator.run({ cli: `actor skip ${name} ${key}`, api, hasPreview: true });
+  if (!hasRun || operator.response.status !== 'done') return;
+  if (await isRetrying().catch(() => false)) app.report('wrong state', name, `${key} still retries a skipped message`);
+  await app.client.admin().deadLetters.delete(`plugin.${name}`).catch(String);
 }
 
 export const COMPONENT_ACTIONS: readonly Action[] = [
@@ -120,7 +137,12 @@ export const COMPONENT_ACTIONS: readonly Action[] = [
     name: 'repair an actor',
     covers: [
       ...['actor set', 'actor migrate', 'actor delete', 'PATCH /plugins/{}/actor', 'DELETE /plugins/{}/actor'],
-      ...['POST /plugins/{}/actor/migrate', 'POST /plugins/{}/actors/migrate'],
+      ...[
+        'POST /plugins/{}/actor/migrate',
+        'POST /plugins/{}/actors/migrate',
+        'actor skip',
+        'POST /plugins/{}/actor/skip',
+      ],
     ],
     weight: 2,
     fits: ({ kind }) => kind === 'actors',
