@@ -239,14 +239,13 @@ test('a key waits for a full topic, an alert names it, and an operator skips its
       ...(body && { body: JSON.stringify(body) }),
     }).then((response) => response.text());
   await api('alerts/rules/actors-stuck', { measure: 'stuckActors', above: 0, forMs: 0 });
-  await admin.createTopic('full', { partitions: 1, settings: { unconsumedBytesMax: 1_000 } });
+  await admin.createTopic('full', {
+    partitions: 1,
+    settings: { engine: 'local', keepUnconsumed: true, unconsumedBytesMax: 1_000 },
+  });
   await admin.queues.declare('full', { topics: 'full' });
-  await until(() =>
-    client
-      .producer()
-      .send({ topic: 'full', value: 'x'.repeat(2_000) })
-      .then(() => false, Boolean),
-  );
+  const producer = client.producer();
+  await until(() => producer.send({ topic: 'full', value: 'x'.repeat(2_000) }).then(() => false, Boolean));
   for (const value of ['publish', 'next']) await actors.send('stuck "one"', value);
   for (const key of numbers(4)) t.regex(String(await ask(`beside ${key}`, 'a')), /a$/);
   await until(async () =>
@@ -261,10 +260,7 @@ test('a key waits for a full topic, an alert names it, and an operator skips its
   t.regex((await skip()).text, /^Skipped/);
   t.is(await ask('stuck "one"', ''), 'next');
   for (const flags of [[], ['--dry-run']]) t.regex((await skip(...flags)).text, /is not retrying/);
-  await until(
-    async () =>
-      (await api('alerts')).includes('actors-stuck cleared') || !(await api('alerts')).includes('actors-stuck firing'),
-  );
+  await until(async () => (await api('alerts/events')).includes('actors-stuck cleared'));
 });
 
 test('actors that fill their memory wait before the process dies, name the setting, and can be deleted', async (t) => {
