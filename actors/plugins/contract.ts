@@ -174,7 +174,10 @@ export type PluginGatewayRequest =
       /** → `LedPartition[]` */
       | ({ readonly type: 'ledPartitions' } & PartitionSelection)
       /** Passes the call to its transaction coordinator → `TransactionsReply`. */
-      | { readonly type: 'transact'; readonly ask: Extract<TransactionsCall, { readonly call: 'open' | 'end' }> }
+      | {
+          readonly type: 'transact';
+          readonly ask: Extract<TransactionsCall, { readonly call: 'open' | 'join' | 'end' }>;
+        }
       /** Passes replies to the node of their mailboxes, and waits while those are full. */
       | { readonly type: 'deliverReplies'; readonly replies: readonly DirectReply[] }
       /** → whether the nodes and their folders are ready for logged commits. */

@@ -14,7 +14,7 @@ import type { Refused } from '../../runtime/ask.ts';
 import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../client/errors.ts';
 import { coordinatorOf } from '../core/group/hash.ts';
-import type { Writer } from '../core/transaction/decide.ts';
+import type { Join, Writer } from '../core/transaction/decide.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
@@ -123,6 +123,10 @@ export class Broker {
       ask,
     });
     return { writer: { producer, epoch }, ends };
+  }
+
+  async join(join: Omit<Join, 'groups' | 'verify'>): Promise<void> {
+    await this.gateway({ type: 'transact', ask: { call: 'join', ...join, groups: [], verify: false } });
   }
 
   async mayLogCommits(): Promise<boolean> {

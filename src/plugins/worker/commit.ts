@@ -91,7 +91,8 @@ export class Commit {
     const writes = [...this.#writes];
     const logsBatches =
       isLogged && !mustOpen && this.#bytes <= LOGGED_BYTES_MAX && writes.every(([, write]) => mayBeLogged(write));
-    const [, ...appended] = await Promise.all([
+    const [, , ...appended] = await Promise.all([
+      logsBatches || writes.length < 2 || this.#joinAll(),
       isLogged || this.#stage(offset),
       ...(logsBatches ? [] : writes).map(([log, { topic, records }]) => this.append(topic, log, records)),
     ]);
@@ -128,6 +129,15 @@ export class Commit {
     if (settings.timestamps === 'append') stampTime(bytes, brokerNow(), crc32c);
     this.#tools.publisher.charge(name, bytes.length);
     return bytes;
+  }
+
+  /** Each partition would join the transaction by itself, but then all except the first could miss the coordinator's write. */
+  #joinAll(): Promise<void> {
+    const places = Array.from(
+      this.#writes,
+      ([log, { topic }]) => [log, topic.id, topic.partitions.indexOf(log)] as const,
+    );
+    return this.#tools.broker.join({ transaction: this.#transaction, ...this.#writer, places });
   }
 
   async #stage([topic, partition, offset]: PackedOffset): Promise<void> {

@@ -261,6 +261,8 @@ export class ActorCluster {
         return this.#read(log, request.offset);
       case 'append':
         return this.#stage(log, request);
+      case 'checkLogs':
+        return { type: 'pluginResult', result: { ok: true, value: [] } };
       case 'chargeApp':
         return { type: 'pluginResult', result: { ok: true, value: null } };
       case 'mayLogCommits':
@@ -298,6 +300,7 @@ export class ActorCluster {
     if (call === 'committed')
       return { reply: { parts: places.map((place) => this.#offsets.get(keyOf(place)) ?? { ...place, offset: -1 }) } };
     if (call !== 'open' && open?.epoch !== epoch) return FENCED;
+    if (call === 'join') return { type: 'pluginResult', result: { ok: true, value: { all: true, missing: [] } } };
     if (call === 'commitInTransaction') {
       open?.offsets.push(...offsets);
       return { reply: { parts: [] } };
