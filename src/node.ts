@@ -359,6 +359,8 @@ async function runIn(
     stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX)));
     await ended;
   };
+  // A node of a cluster may have to wait for others before it can create topics.
+  if (!cluster) await plugins.untilActorsStarted();
   return {
     native: { host: settings['native.host'], port: ports['native.port'] as number },
     kafka: ports['kafka.port'] === undefined ? null : { host: settings['kafka.host'], port: ports['kafka.port'] },

@@ -2,6 +2,7 @@
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Sample } from '../../src/model/activity/metrics.ts';
+import type { OwnerChoice } from '../../src/model/components/actor-owners.ts';
 import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../src/model/components/connectors.ts';
 import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Result } from '../../src/model/faults.ts';
@@ -46,7 +47,7 @@ export interface PluginChange {
 }
 
 /** → the status of the plugins. The host repeats the call on every node with `local` set. */
-export interface ManageCall {
+export interface ManageCall extends OwnerChoice {
   readonly kind: 'manage';
   /** `names` → the names of the plugins, with the connectors'. */
   readonly action: PluginAction | 'names' | 'prepare' | 'try' | 'commit' | 'abort';
@@ -143,6 +144,9 @@ export interface LedPartition {
 /** Null if no produce rate applies. `bytesPerSecond` is this node's share of it. */
 export type AppCharge = { readonly throttleMs: number; readonly bytesPerSecond: number } | null;
 
+/** The app to which keyed actors belong, if any. */
+export type OwnerChange = Readonly<Record<'before' | 'after', string | undefined>>;
+
 /** Everything but `pluginNotice` gets a `pluginResult`. */
 export type PluginGatewayRequest =
   | { readonly type: 'pluginNotice'; readonly call: PluginCall }
@@ -161,8 +165,27 @@ export type PluginGatewayRequest =
       | { readonly type: 'liveNodes' | 'allNodes' }
       /** → `NodeId`; this node if there is no leader. */
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
-      /** Charges the produce rate of the topic's app, if it has one → {@link AppCharge}. */
-      | { readonly type: 'chargeApp'; readonly topic: string; readonly amount: number }
+      /**
+       * Charges the produce rate of the topic's app, if it has one → {@link AppCharge}. If keyed actors have written, their
+       * own app pays, and the write is recorded as a use of the topic.
+       */
+      | {
+          readonly type: 'chargeApp';
+          readonly topic: string;
+          readonly amount: number;
+          readonly messages: number;
+          readonly actors: string | undefined;
+        }
+      /** → {@link OwnerChange}, which the caller stores. */
+      | ({ readonly type: 'chooseOwner'; readonly plugin: string } & OwnerChoice)
+      /** → `[topic, Fault]` for each topic that the rights of `app`, by default the actors' own, do not cover. */
+      | {
+          readonly type: 'denyActors';
+          readonly plugin: string;
+          readonly app?: string;
+          readonly action: 'read' | 'write';
+          readonly topics: readonly string[];
+        }
       /** → those of the topics that have a schema, or may have an interceptor. */
       | { readonly type: 'checkedTopics'; readonly topics: readonly string[] }
       /** → `[PartitionId, Fault][]` for those of the partitions that would refuse a write now. */

@@ -7,9 +7,13 @@ import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/a
 import type { Refused } from '../../runtime/ask.ts';
 import { unreachable } from '../../src/base/assert.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
+import type { Authorizer } from '../../src/model/access/access.ts';
 import type { Sample } from '../../src/model/activity/metrics.ts';
+import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import { appOfTopic } from '../../src/model/budgets/app.ts';
 import { USER_MARK } from '../../src/model/budgets/quota.ts';
+import { ownerOfActors, pluginOfName } from '../../src/model/components/actor-owners.ts';
+import { groupOfPlugin } from '../../src/model/components/components.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
 import type { ShardMetadata } from '../../src/model/metadata/shared-metadata.ts';
@@ -30,6 +34,7 @@ import type {
   PluginResult,
   PluginWork,
 } from './contract.ts';
+import { chooseOwner, denyActors } from './owners.ts';
 import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
@@ -45,7 +50,12 @@ const FORWARD_MS_MAX = 25_000;
 const NO_BYTES = new Uint8Array(0);
 
 type GatewayInit = WithMetadata & {
-  readonly requests: { readonly facts: { readonly cluster: string }; readonly plugins?: ShardPlugins | undefined };
+  readonly requests: {
+    readonly facts: { readonly cluster: string };
+    readonly plugins?: ShardPlugins | undefined;
+    readonly security: Authorizer;
+    readonly activity?: ShardActivity | undefined;
+  };
 };
 
 /** A copy of the records, if they are all that the partition has. */
@@ -59,7 +69,7 @@ function ifFew({ arenaRef, ...read }: Records): Records | undefined {
 class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #metadata: ShardMetadata;
-  readonly #facts: { readonly cluster: string };
+  readonly #requests: GatewayInit['requests'];
   readonly #plugins: ShardPlugins | undefined;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
@@ -69,7 +79,7 @@ class PluginGateway implements Actor<Inbox> {
 
   constructor(context: Context<Inbox>, init: GatewayInit) {
     this.#context = context;
-    this.#facts = init.requests.facts;
+    this.#requests = init.requests;
     this.#plugins = init.requests.plugins;
     this.#metadata = init.metadata;
   }
@@ -147,7 +157,7 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(this.#report.actors));
         break;
       case 'clusterId':
-        this.#respond(caller, ok(this.#facts.cluster));
+        this.#respond(caller, ok(this.#requests.facts.cluster));
         break;
       case 'allNodes':
       case 'liveNodes': {
@@ -159,7 +169,13 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(metadata.leaderOf(message.partition) ?? metadata.node));
         break;
       case 'chargeApp':
-        this.#chargeApp(message.topic, message.amount, caller);
+        this.#chargeApp(message, caller);
+        break;
+      case 'chooseOwner':
+        this.#respond(caller, chooseOwner(metadata, message));
+        break;
+      case 'denyActors':
+        this.#respond(caller, ok(denyActors(metadata, this.#requests.security, message)));
         break;
       case 'checkedTopics':
         this.#respond(caller, ok(message.topics.filter((topic) => this.#plugins?.interceptCall(topic, true))));
@@ -206,9 +222,12 @@ class PluginGateway implements Actor<Inbox> {
     } else if (caller !== null) this.#respond(caller, failed('OVERLOADED', 'too many calls are waiting for plugins'));
   }
 
-  #chargeApp(topic: string, bytes: number, caller: Caller): void {
+  #chargeApp({ topic, amount: bytes, messages, actors }: Extract<Inbox, { type: 'chargeApp' }>, caller: Caller): void {
     const { documents, quotas, quotaShares } = this.#metadata;
-    const app = appOfTopic(documents, topic)?.name;
+    const target = this.#metadata.topic(topic);
+    if (actors !== undefined && target !== undefined && messages > 0 && pluginOfName(topic) !== actors)
+      this.#requests.activity?.produced(groupOfPlugin(actors), 'native', target.id, messages, bytes);
+    const app = ownerOfActors(documents, actors) ?? appOfTopic(documents, topic)?.name;
     const rate = app === undefined ? undefined : quotas.rateOfUser(app, 'produce');
     if (rate === undefined) this.#respond(caller, ok(null));
     else

@@ -3,6 +3,7 @@
 import { denyIndirect, onTopic } from '../../src/core/access/indirect.ts';
 import { CLUSTER } from '../../src/model/access/access.ts';
 import { withoutExpiry } from '../../src/model/access/principal.ts';
+import { ownerOfActors } from '../../src/model/components/actor-owners.ts';
 import { componentsOf, groupOfPlugin, startCommandOf } from '../../src/model/components/components.ts';
 import { BROKER_ORIGIN, type PluginStatus, withPluginState } from '../../src/model/components/plugins.ts';
 import { type Fault, fault } from '../../src/model/faults.ts';
@@ -48,20 +49,33 @@ function denySender({ security, principal }: RequestContext, request: Delayed): 
   return denyAfterWait(security, withoutExpiry(sender), rulesOf(request).needs(request));
 }
 
+/** A caller without the right to describe the cluster sees the actors of apps whose group it may describe. */
 export function pluginsCall(context: RequestContext, request: RequestOf<'plugins'>, done: Done): void {
-  const { plugins, actor } = context;
-  const { action, name, file, options, validateOnly } = request;
-  if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
+  const { plugins, actor, security, metadata } = context;
+  const { action, name, file, options, app, adopt, validateOnly } = request;
+  const caller = action === 'list' ? context.principal?.() : undefined;
+  const denied = caller ? security.authorize(caller, 'describe', CLUSTER) : null;
+  const isVisible = ({ name }: { readonly name: string }): boolean =>
+    !caller ||
+    denied === null ||
+    (ownerOfActors(metadata.documents, name) !== undefined &&
+      security.authorize(caller, 'describe', { type: 'group', name: groupOfPlugin(name) }) === null);
+  const shown = (status: PluginStatus): PluginStatus => {
+    const owner = ownerOfActors(metadata.documents, status.name);
+    return { ...withPluginState(status), ...(owner && { app: owner }) };
+  };
+  if (denied !== null && !componentsOf(metadata.documents).all.some(isVisible)) refuse(done, denied);
+  else if (plugins === undefined) refuse(done, fault('UNAVAILABLE', 'this node has no plugin host'));
   else if (validateOnly && action !== 'remove')
     refuse(done, fault('INVALID_REQUEST', `validateOnly needs the action remove, got ${action}`));
   else
     plugins.call<PluginStatus[]>(
       actor,
-      { call: { kind: 'manage', action, name, file, options, ...(validateOnly && { validateOnly }) } },
+      { call: { kind: 'manage', action, name, file, options, app, adopt, ...(validateOnly && { validateOnly }) } },
       context.monotonic() + RESPONSE_MS_MAX,
       ({ result }) =>
         result.ok
-          ? done({ call: 'plugins', plugins: result.value.map(withPluginState) }, NO_HOLDS)
+          ? done({ call: 'plugins', plugins: result.value.filter(isVisible).map(shown) }, NO_HOLDS)
           : refuse(done, result.fault),
     );
 }

@@ -50,6 +50,13 @@ import { type WithUnits, withoutUnits } from './settings.ts';
 import type { Topics } from './topics.ts';
 import { UndoAdmin } from './undo.ts';
 
+export interface AddPluginOptions extends CallOptions {
+  /** The plugin's keyed actors get this app's rights, and count for its limits. Default: the app that they have, if any. */
+  readonly app?: string | undefined;
+  /** Lets the app take over the topics that the actors have from another app, or from a time without one. */
+  readonly adopt?: boolean | undefined;
+}
+
 /** The result of an offset lookup. */
 export interface PartitionOffset extends TopicPartition {
   readonly offset: number;
@@ -329,11 +336,18 @@ export class Admin {
   async addPlugin(
     file: string,
     pluginOptions: object = {},
-    options: CallOptions = {},
+    options: AddPluginOptions = {},
   ): Promise<readonly PluginStatus[]> {
-    checkOptions(this.#connection.reporter, 'admin.addPlugin()', options, CALL_OPTIONS);
+    checkOptions(
+      this.#connection.reporter,
+      'admin.addPlugin()',
+      options,
+      callOptions('app adopt', { guarded: ['app'] }),
+    );
+    const { app, adopt, ...limits } = options;
+    const owner = { ...(app !== undefined && { app }), ...(adopt && { adopt }) };
     const request = { call: 'plugins', action: 'add', name: '', file, options: JSON.stringify(pluginOptions) } as const;
-    return (await this.#connection.call(request, options)).plugins;
+    return (await this.#connection.call({ ...request, ...owner }, limits)).plugins;
   }
 
   /** Reloads, disables, enables or removes a plugin, and returns its status on each node. */

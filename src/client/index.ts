@@ -52,6 +52,7 @@ export {
 export type { ActorFilters, ActorListOptions, ActorPage, ListedActor } from './actors/list.ts';
 export type { ActorMigration } from './actors/migration.ts';
 export {
+  type AddPluginOptions,
   Admin,
   type GroupDescription,
   type GroupMember,

@@ -22,6 +22,8 @@ const FEATURES = {
   loggedCommits: 11,
   /** It has no mailboxes. */
   directReplies: 11,
+  /** It would run the keyed actors of an app with all rights. */
+  ownedActors: 11,
 } as const;
 
 /** Whether every node of the cluster has the feature. */

@@ -15,6 +15,7 @@ import { brokerNow } from '../../runtime/platform/broker-now.ts';
 import { CallboardError } from '../client/errors.ts';
 import { coordinatorOf } from '../core/group/hash.ts';
 import type { Join, Writer } from '../core/transaction/decide.ts';
+import { mayBeOwned } from '../model/components/components.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.ts';
 import type { DocumentWrite } from '../model/metadata/documents.ts';
@@ -169,12 +170,14 @@ export class Broker {
     configText: ConfigTextChange = {},
   ): Promise<Topic> {
     const catalog = catalogAddress(this.node);
+    // An administrator has deployed the code that needs these partitions.
+    const exempt = { ignoresAppLimit: mayBeOwned(name) };
     const found = await this.findTopic(name);
     const isMarked = Object.keys(configText).every((key) => found?.configText?.[key] !== undefined);
     if (found !== null && found.partitions.length >= partitions && isMarked) return found;
     try {
       const { topic }: OfType<CatalogResponse, 'changed'> = await (found === null
-        ? this.ask(catalog, { type: 'create', name, partitions, settings, configText, onDemand: false })
+        ? this.ask(catalog, { type: 'create', name, partitions, settings, configText, onDemand: false, ...exempt })
         : this.ask(catalog, {
             type: 'alter',
             name,
@@ -208,7 +211,8 @@ export class Broker {
   /** Adds partitions to a topic of keyed actors. It is refused if the topic has gained some in the meantime. */
   async growOwnTopic({ name, partitions: { length: growsFrom } }: Topic, partitions: number): Promise<void> {
     const change = { type: 'alter', name, partitions, settings: {}, byOwner: true, growsFrom } as const;
-    await this.ask(catalogAddress(this.node), change);
+    const exempt = { ...change, ignoresAppLimit: true };
+    await this.ask(catalogAddress(this.node), exempt);
   }
 
   /** Null if no topic has the name, or none can have it. */

@@ -28,6 +28,7 @@ const POLL_MS = 2 ** 31 - 1;
 const METRICS_MS = 1_000;
 const RETRY_MS = 50;
 const FILE_POLL_MS = 1_000;
+const ACTORS_START_MS_MAX = 30_000;
 
 export class PluginService {
   readonly #settings: Settings;
@@ -79,6 +80,12 @@ export class PluginService {
     void this.#loadHostOnUse(PLUGIN_CONSUMERS);
     if (this.#connectorFile !== undefined)
       this.#unfollowFile = followFile(this.#connectorFile, FILE_POLL_MS, (content) => this.#reloadConnectors(content));
+  }
+
+  /** Resolves once the keyed actors of the settings have their topics. A `start` handler that hangs delays it only so long. */
+  async untilActorsStarted(): Promise<void> {
+    const deadline = performance.now() + ACTORS_START_MS_MAX;
+    while (this.#host?.isStartingActors && performance.now() < deadline) await setTimeout(RETRY_MS);
   }
 
   readonly authenticate: Authenticator = async (credentials, origin) =>

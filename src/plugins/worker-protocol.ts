@@ -4,6 +4,7 @@ import type { InterceptCall, PluginCall, PluginOutcome, Rejection } from '../../
 import type { Address, Message } from '../../runtime/actor.ts';
 import type { Logger } from '../../runtime/ports.ts';
 import type { Credentials, Origin } from '../model/access/access.ts';
+import type { OwnerChoice } from '../model/components/actor-owners.ts';
 import type { Declaration } from '../model/components/components.ts';
 import type { StuckActors } from '../model/components/keyed-actors.ts';
 import type { NamedInterceptor } from '../model/components/plugins.ts';
@@ -23,7 +24,7 @@ export interface PluginCode {
   readonly paths: ReadonlyMap<string, string | null>;
 }
 
-export interface WorkerOptions {
+export interface WorkerOptions extends OwnerChoice {
   /** Absolute path of the module, or null for the built-in schema validator. */
   readonly file: string | null;
   /** The module is part of Callboard, and loads without the hooks that compile TypeScript. */

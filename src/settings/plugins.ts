@@ -1,11 +1,13 @@
 /** The settings that load plugins and limit them. */
+
 import { isRecord, tryParseJson } from '../base/json.ts';
 import { HIDDEN } from '../base/printable.ts';
+import type { OwnerChoice } from '../model/components/actor-owners.ts';
 import { STALL_MS } from '../model/components/stalls.ts';
 import { GIB, MIB } from '../model/limits.ts';
 import { boolean, bytes, oneOf, optionalText, type Parser, setting, splitList, time } from './parsers.ts';
 
-export interface ConfiguredPlugin {
+export interface ConfiguredPlugin extends OwnerChoice {
   readonly file: string;
   readonly options?: object;
 }
@@ -13,11 +15,13 @@ export interface ConfiguredPlugin {
 export const isLocalModule = (path: string): boolean => /\.(m?ts|[cm]?js)$/.test(path) && !/^[a-z]{2,}:/i.test(path);
 
 function isEntry(entry: unknown): entry is ConfiguredPlugin {
-  const { file, options = {}, ...rest } = isRecord(entry) ? entry : {};
+  const { file, options = {}, app, adopt, ...rest } = isRecord(entry) ? entry : {};
+  const hasApp = typeof app === 'string' && app !== '' && typeof (adopt ?? false) === 'boolean';
+  if (!hasApp && (app ?? adopt) !== undefined) return false;
   return typeof file === 'string' && isLocalModule(file) && isRecord(options) && Object.keys(rest).length === 0;
 }
 
-/** The setting holds paths separated by commas, or a JSON array if a plugin has options. */
+/** The setting holds paths separated by commas, or a JSON array if a plugin has options or an app. */
 export const configuredPlugins = (value: string): ConfiguredPlugin[] =>
   value.startsWith('[') ? JSON.parse(value) : splitList(value).map((file) => ({ file }));
 
@@ -27,7 +31,8 @@ function itemsOf(given: unknown): unknown {
 }
 
 const pluginList: Parser<string> = {
-  allowed: 'a comma-separated list of paths of .ts or .js files, or a YAML or JSON list of paths and { file, options }',
+  allowed:
+    'a comma-separated list of paths of .ts or .js files, or a YAML or JSON list of paths and { file, options, app, adopt }',
   parse: (given) => {
     const items = itemsOf(given);
     if (!Array.isArray(items)) return undefined;
@@ -35,7 +40,7 @@ const pluginList: Parser<string> = {
       typeof item === 'string' ? splitList(item).map((file) => ({ file })) : [item],
     );
     if (!entries.every(isEntry)) return undefined;
-    const isPlain = entries.every(({ file, options }) => options === undefined && !file.includes(','));
+    const isPlain = entries.every(({ file, options, app }) => (options ?? app) === undefined && !file.includes(','));
     return isPlain ? entries.map(({ file }) => file).join() : JSON.stringify(entries);
   },
 };
@@ -44,7 +49,7 @@ const pluginList: Parser<string> = {
 export const withoutOptions = (value: string): string =>
   value.startsWith('[')
     ? JSON.stringify(
-        configuredPlugins(value).map(({ file, options }) => ({ file, ...(options && { options: HIDDEN }) })),
+        configuredPlugins(value).map(({ options, ...entry }) => ({ ...entry, ...(options && { options: HIDDEN }) })),
       )
     : value;
 

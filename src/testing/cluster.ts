@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Settings } from '../settings/settings.ts';
 import { flipBit, largestSegment } from './disk-damage.ts';
-import { freePorts } from './free-ports.ts';
+import { type freePorts, portsIn } from './free-ports.ts';
 import { NO_FAULTS } from './injected-faults.ts';
 import { TestNode } from './test-node.ts';
 
@@ -14,6 +14,8 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** Settings of every node, or of the node with the given id. A `*.port` of 0 becomes a free port that survives restarts. */
   readonly settings?: Partial<Settings> | ((node: number) => Partial<Settings>);
+  /** The first and the last port that the nodes may get. No other cluster may use the range at the same time. Default: ports between 10200 and 19359. */
+  readonly ports?: readonly [first: number, last: number] | undefined;
   /** The first {@link TestNode.checkout} of every node. */
   readonly checkout?: string | undefined;
 }
@@ -25,9 +27,15 @@ export interface ClusterOptions {
  * await cluster.kill(1);
  * await cluster.stop();
  */
-export async function startCluster({ nodes = 3, settings = {}, checkout }: ClusterOptions = {}): Promise<TestCluster> {
+export async function startCluster({
+  nodes = 3,
+  settings = {},
+  checkout,
+  ports,
+}: ClusterOptions = {}): Promise<TestCluster> {
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9) throw new RangeError(`nodes is ${nodes}; expected 1 to 9`);
-  const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'callboard-cluster-')), settings, checkout);
+  const takePorts = portsIn(ports);
+  const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'callboard-cluster-')), settings, checkout, takePorts);
   try {
     await cluster.addNodes(nodes);
     return cluster;
@@ -43,10 +51,17 @@ export class TestCluster {
   readonly #folder: string;
   readonly #settings: NonNullable<ClusterOptions['settings']>;
   readonly #checkout: string | undefined;
+  readonly #takePorts: typeof freePorts;
   readonly #name = randomUUID();
   readonly #backedUp = new Set<number>();
 
-  constructor(folder: string, settings: NonNullable<ClusterOptions['settings']>, checkout?: string) {
+  constructor(
+    folder: string,
+    settings: NonNullable<ClusterOptions['settings']>,
+    checkout?: string,
+    takePorts = portsIn(undefined),
+  ) {
+    this.#takePorts = takePorts;
     this.#checkout = checkout;
     this.#folder = folder;
     this.#settings = settings;
@@ -183,7 +198,7 @@ export class TestCluster {
 
   async #createNode(id: number): Promise<TestNode> {
     const given = typeof this.#settings === 'function' ? this.#settings(id) : this.#settings;
-    const port = given['cluster.port'] || (await freePorts(given.shards ?? 1));
+    const port = given['cluster.port'] || (await this.#takePorts(given.shards ?? 1));
     const settings: Record<string, unknown> = {
       data: join(this.#folder, `node-${id}`),
       shards: 1,
@@ -196,7 +211,7 @@ export class TestCluster {
       'cluster.port': port,
     };
     for (const key of Object.keys(settings))
-      if (key.endsWith('.port') && settings[key] === 0) settings[key] = await freePorts();
+      if (key.endsWith('.port') && settings[key] === 0) settings[key] = await this.#takePorts();
     return new TestNode(id, settings, this.#checkout);
   }
 }

@@ -22,13 +22,37 @@ const inTurn = oneAtATime();
 /** Returns the first of `count` consecutive free ports. */
 export const freePorts = (count = 1): Promise<number> => inTurn(() => find(count));
 
+/** The first and the last port that a cluster may use. */
+export type PortRange = readonly [first: number, last: number];
+
+/** Like {@link freePorts}, but for a range that the caller has to itself. Each port is returned once. @throws RangeError */
+export function portsIn(range: PortRange | undefined): typeof freePorts {
+  if (range === undefined) return freePorts;
+  const [first, last] = range;
+  if (!(Number.isInteger(first) && Number.isInteger(last) && first >= 1 && first <= last && last <= 65_535))
+    throw new RangeError(`ports is ${first} to ${last}; expected a first and a last port between 1 and 65535`);
+  let port = first;
+  return (count = 1) =>
+    inTurn(async () => {
+      for (; port + count - 1 <= last; port++) {
+        if (!(await areFree(port, count))) continue;
+        port += count;
+        return port - count;
+      }
+      throw new RangeError(`the ports ${first} to ${last} have too few free ones`);
+    });
+}
+
+async function areFree(first: number, count: number): Promise<boolean> {
+  return (await Promise.all(Array.from({ length: count }, (_, index) => isFree(first + index)))).every(Boolean);
+}
+
 async function find(count: number): Promise<number> {
   for (let attempt = 0; attempt < 500 && count <= BLOCK_PORTS; attempt++) {
     if (next + count > end && !(await claimBlock())) continue;
     const first = next;
     next += count;
-    const free = await Promise.all(Array.from({ length: count }, (_, index) => isFree(first + index)));
-    if (free.every(Boolean)) return first;
+    if (await areFree(first, count)) return first;
   }
   throw new Error(
     `found no ${count} consecutive free ports between ${FIRST_PORT} and ${FIRST_PORT + BLOCKS * BLOCK_PORTS}`,

@@ -144,6 +144,7 @@ export class MemoryBroker {
         return { type: 'pluginResult', result: ok(true) };
       case 'checkLogs':
       case 'checkedTopics':
+      case 'denyActors':
       case 'findGuards':
         return { type: 'pluginResult', result: ok([]) };
       case 'clusterId':

@@ -253,7 +253,8 @@ export class PartitionMaintenance {
     if (forApp === undefined) writer.dropSpare();
     rollToReclaim(log, log.logStartOffset, this.#context.now(), forApp?.isFull);
     this.#retainThroughFlush();
-    if (this.expires && yieldsConsumed(log, forApp?.isMqtt) && !this.#keepsRecords)
+    const isBrokersForApp = forApp && (forApp.isMqtt || this.#appLimit.isRepartition);
+    if (this.expires && yieldsConsumed(log, isBrokersForApp) && !this.#keepsRecords)
       this.unconsumed?.requestEarly(forApp?.isFull, forApp && this.#appLimit.guestBytesMax(forApp.isFull));
   }
 

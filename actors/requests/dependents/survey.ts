@@ -39,6 +39,7 @@ import { askBriefly } from '../ask-queue-coordinator.ts';
 import { askGroupCoordinator } from '../groups.ts';
 import { askPartition, type RequestContext, together } from '../request-context.ts';
 import { askScheduler } from '../scheduling.ts';
+import { publisherNotes } from './publishers.ts';
 
 /** A coordinator that is loading or moving does not answer. */
 const ANSWER_MS_MAX = 2_000;
@@ -326,6 +327,11 @@ export class Survey {
     const spans = measured ?? (yield* this.measure(topics));
     for (const dependent of yield* this.consumers(topics, spans, true)) this.add(dependent);
     for (const topic of topics) this.add(...linksOf(topic));
+    for (const note of publisherNotes(
+      this.#context,
+      topics.map(({ id }) => id),
+    ))
+      this.note(note);
     yield* this.addSchedules(topics);
     return lengthOf(spans);
   }

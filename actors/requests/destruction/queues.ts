@@ -12,6 +12,7 @@ import { deadLettersIn } from '../../../src/model/topics/holders.ts';
 import type { ReplyOf, RequestOf } from '../../../src/requests/request.ts';
 import { sumOf } from '../../../src/requests/shapes/messages.ts';
 import { done, type Task } from '../../messaging/task.ts';
+import { publisherNotes } from '../dependents/publishers.ts';
 import { namedQueueCall } from '../named-queues/calls.ts';
 import { offsets } from '../partitions.ts';
 import { queueCall } from '../queues.ts';
@@ -156,6 +157,9 @@ function* countDeletion(context: RequestContext, { name }: RequestOf<'dropQueue'
   const notes = size > 0 ? [`It has ${countText(size, 'connected worker')}.`] : [];
   if (definitionOf(context.metadata.documents, name).settings.jobs)
     notes.push('Its topics stay, with the records of its completed and failed jobs.');
+  const topics = parts.flatMap(({ queue }) => ('topic' in queue ? queue.topic : []));
+  const own = context.metadata.topic(name)?.id ?? [];
+  notes.push(...publisherNotes(context, topics.concat(own), ', and the queue no longer gets those messages'));
   const unfinished = sumOf(parts, (part) => unfinishedIn(part) + (part.scheduled ?? 0));
   return ok({ impact: dropping({ kind: 'queue', name }, unfinished, ...notes) });
 }

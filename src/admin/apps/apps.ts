@@ -2,6 +2,7 @@
  * Creates, changes and deletes apps. Their parts are separate changes of the metadata, so the app's record is written
  * first and removed last, and repeating an interrupted request finishes it. The caller checks the rights.
  */
+
 import { randomBytes } from 'node:crypto';
 import { quoteShort } from '../../base/text.ts';
 import { CallboardError } from '../../client/errors.ts';
@@ -25,6 +26,7 @@ import {
 } from '../../model/budgets/app.ts';
 import { type AppUsage, fullKey, reachesLimit } from '../../model/budgets/app-storage.ts';
 import { QUOTAS_MAX, type Quota, USER_MARK } from '../../model/budgets/quota.ts';
+import { ownerKey } from '../../model/components/actor-owners.ts';
 import { BATCH_BYTES_MAX } from '../../model/limits.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { vhostTopicOf } from '../../settings/amqp.ts';
@@ -247,6 +249,8 @@ export class Apps {
     if (what.account && this.accountOf(name) !== null) await session.call({ call: 'deleteUser', name });
     if (what.data) await deleteData(this.#api, session, name);
     else if (what.account) await disownArchives(broker, name);
+    const disowned = this.#actorKeysOf(name).map((key) => ({ key, json: null }));
+    if (disowned.length > 0) await broker.writeDocuments(AUTH_NAMESPACE, disowned);
     if (Object.keys(this.#ratesOf(name)).length > 0) await this.#alterQuota(name, NO_RATES);
     await broker.writeDocuments(
       APP_DOCUMENTS,
@@ -259,6 +263,13 @@ export class Apps {
   async checkDeletion(name: string, data: boolean): Promise<void> {
     if (name === this.#session.principal.user) throw invalid('name', 'is the app that asks for its deletion');
     this.#stored(name);
+    const plugins = this.#actorKeysOf(name).length > 0 ? await (await this.#session.admin()).listPlugins() : [];
+    const actors = plugins.find(({ app }) => app === name)?.name;
+    if (actors !== undefined)
+      throw conflict(
+        `the actors ${actors} belong to app ${name}`,
+        `Remove the plugin first, or give it to another app with "callboard plugin add --app NAME --adopt".`,
+      );
     if (data) await checkDataUnprotected(this.#api, name);
   }
 
@@ -353,6 +364,12 @@ export class Apps {
     const stored = apps.get(name);
     if (stored === undefined) throw notFound(`app ${name}`);
     return stored;
+  }
+
+  /** The documents that give keyed actors to the app. */
+  #actorKeysOf(name: string): string[] {
+    const owned = ([key, json]: [string, string]): boolean => key.startsWith(ownerKey('')) && JSON.parse(json) === name;
+    return [...this.#parts.documents].filter(owned).map(([key]) => key);
   }
 
   #rulesOf(name: string): AclRule[] {

@@ -1,6 +1,5 @@
 /** What becomes of an app's archives when it is deleted, or when a new app gets its name. */
 
-import { appNameOf } from '../../model/budgets/app.ts';
 import type { Impact } from '../../model/operations/impact.ts';
 import { messagesText } from '../../model/operations/impact-text.ts';
 import { ARCHIVE_EDITS, editOf, lengthOfLog, WHOLE_LOG } from '../../model/topics/archive.ts';
@@ -8,11 +7,12 @@ import type { RemoteHead } from '../../model/topics/remote.ts';
 import { vhostTopicOf } from '../../settings/amqp.ts';
 import { liveTopicsOf, readArchives } from '../archives.ts';
 import type { Broker } from '../broker.ts';
+import { readOwners } from './storage.ts';
 
-const logsOf = async (broker: Broker, app: string): Promise<RemoteHead[]> =>
-  (await readArchives(broker)).filter(
-    ({ topicName }) => appNameOf(topicName) === app || topicName === vhostTopicOf(broker.settings, app),
-  );
+async function logsOf(broker: Broker, app: string): Promise<RemoteHead[]> {
+  const [logs, ownerOf] = await Promise.all([readArchives(broker), readOwners(broker)]);
+  return logs.filter(({ topicName }) => ownerOf(topicName) === app || topicName === vhostTopicOf(broker.settings, app));
+}
 
 export const archivesOf = async (broker: Broker, app: string): Promise<string[]> => [
   ...new Set((await logsOf(broker, app)).map(({ topicName }) => topicName)),

@@ -3,9 +3,8 @@
 import { chunks } from '../../base/collections.ts';
 import type { Client } from '../../client/client.ts';
 import { CallboardError } from '../../client/errors.ts';
-import type { AclRule } from '../../model/access/access.ts';
+import { type AclRule, patternOf } from '../../model/access/access.ts';
 import type { VhostRecord } from '../../model/amqp/management.ts';
-import { appNameOf } from '../../model/budgets/app.ts';
 import { protectedQueue, protectedTopic } from '../../model/operations/protection.ts';
 import { PREVIEWED_TOPICS_MAX } from '../../requests/calls/dependents.ts';
 import type { Api } from '../api.ts';
@@ -17,6 +16,7 @@ import { deleteSubjectsOf } from '../schemas/app-subjects.ts';
 import type { Session } from '../session.ts';
 import { isWithin } from './affected.ts';
 import { archivesOf } from './archives.ts';
+import { readOwners } from './storage.ts';
 
 const PER_REQUEST = 200;
 
@@ -45,10 +45,11 @@ async function deleteMqttState(client: Client, app: string): Promise<void> {
 /** Comes before a deletion's first step, so that a refusal changes nothing. */
 export async function checkDataUnprotected({ broker }: Api, app: string): Promise<void> {
   await using client = await broker.host.connect();
+  const ownerOf = await readOwners(broker);
   const isGuarded = ({ name, settings }: { name: string; settings: { protected?: boolean } }) =>
-    settings.protected && appNameOf(name) === app;
+    settings.protected && ownerOf(name) === app;
   const consequence = `the data of app ${app} cannot be deleted`;
-  const own = (await client.call({ call: 'topics' })).topics.filter(({ name }) => appNameOf(name) === app);
+  const own = (await client.call({ call: 'topics' })).topics.filter(({ name }) => ownerOf(name) === app);
   const topic = own.find(isGuarded);
   if (topic !== undefined) throw CallboardError.from(protectedTopic(topic.name, consequence));
   const queue = (await client.call({ call: 'queueDefinitions' })).definitions.find(isGuarded);
@@ -69,16 +70,19 @@ export async function checkDataUnprotected({ broker }: Api, app: string): Promis
 
 export async function deleteData({ broker, schemas }: Api, session: Session, app: string): Promise<void> {
   await using client = await broker.host.connect();
+  const ownerOf = await readOwners(broker);
   const each = (names: readonly string[], remove: (name: string) => Promise<unknown>): Promise<unknown> =>
     mapConcurrently(
-      names.filter((name) => appNameOf(name) === app),
+      names.filter((name) => ownerOf(name) === app),
       (name) => remove(name).catch(ignoreGone),
     );
   // A later app of this name must not inherit the readers and writers of this one.
+  const isOnActors = (rule: AclRule): boolean =>
+    ['topic', 'group'].includes(rule.type) && ownerOf(patternOf(rule)) === app;
   const { rules } = await client.call({ call: 'acls' });
   await removeRules(
     session,
-    rules.filter((rule) => rule.effect === 'allow' && isWithin(rule, app)),
+    rules.filter((rule) => rule.effect === 'allow' && (isWithin(rule, app) || isOnActors(rule))),
   );
   await client.call({ call: 'delegations', type: 'delayed', endUser: app });
   const management = new Management(client);
@@ -99,7 +103,7 @@ export async function deleteData({ broker, schemas }: Api, session: Session, app
   if (topics.includes(broker.settings['mqtt.topic'])) await deleteMqttState(client, app);
   await each(topics, (name) => client.call({ call: 'deleteTopic', name, final: true }));
   // A later app of this name must not get these messages back.
-  await forgetDeletions(client, (subject) => appNameOf(subject) === app);
+  await forgetDeletions(client, (subject) => ownerOf(subject) === app);
   const archives = await archivesOf(broker, app);
   await mapConcurrently(archives, (name) => client.call({ call: 'deleteArchive', name }).catch(ignoreGone));
   await forgetDeletions(client, (subject) => archives.includes(subject));

@@ -1,6 +1,8 @@
 /** Reads the apps' documents, and marks the apps that have reached their limit on stored bytes. */
+
 import { CallboardError } from '../../client/errors.ts';
-import { APP_DOCUMENTS, type AppRecord, appKey } from '../../model/budgets/app.ts';
+import { AUTH_NAMESPACE } from '../../model/access/access.ts';
+import { APP_DOCUMENTS, type AppRecord, appKey, appNameOf } from '../../model/budgets/app.ts';
 import {
   type AppUsage,
   fullKey,
@@ -8,6 +10,7 @@ import {
   reachesTwiceLimit,
   type StoredBytes,
 } from '../../model/budgets/app-storage.ts';
+import { ownerKey, pluginOfName } from '../../model/components/actor-owners.ts';
 import type { DocumentWrite, MetadataDocument } from '../../model/metadata/documents.ts';
 import type { Broker } from '../broker.ts';
 
@@ -24,6 +27,13 @@ interface MeasuredApp {
 
 export const readApps = async (broker: Broker): Promise<Map<string, StoredApp>> =>
   appsIn(await broker.readDocuments(APP_DOCUMENTS));
+
+/** Returns a function that gives the app of a topic, group or queue. It knows the names of the apps' keyed actors too. */
+export async function readOwners(broker: Broker): Promise<(name: string) => string> {
+  const documents = (await broker.readDocuments(AUTH_NAMESPACE)).filter(({ key }) => key.startsWith(ownerKey('')));
+  const owners = new Map<string, string>(documents.map(({ key, json }) => [key, JSON.parse(json)]));
+  return (name) => owners.get(ownerKey(pluginOfName(name) ?? '')) ?? appNameOf(name);
+}
 
 /** In the order of their names. */
 export function appsIn(documents: readonly MetadataDocument[]): Map<string, StoredApp> {

@@ -16,7 +16,7 @@ import { DEAD_LETTER } from '../../records/properties.ts';
 import type { Plan } from './plan.ts';
 
 /** Only the name tells what these are for: a plugin's own topics, and the records that a reversal has set aside. */
-const DERIVED_NAME = /^plugin\.[\w-]+\.(state|retry|inbox|control|repartition)(\.|$)|\.set-aside-\d+$/;
+const DERIVED_NAME = /^plugin\.[\w-]+\.(state|retry|inbox|control|log|repartition)(\.|$)|\.set-aside-\d+$/;
 
 /** The broker creates these for MQTT and AMQP, and chooses their partitions and settings. */
 export const isBrokers = (settings: TopicSettings): boolean =>

@@ -4,7 +4,7 @@ import { Type } from '@sinclair/typebox';
 import type { FastifyRequest } from 'fastify';
 import { someOf } from '../../base/text.ts';
 import { CLUSTER } from '../../model/access/access.ts';
-import { type App, type AppDetails, type AppSecrets, appNameOf, GRANTS, mqttTopicOf } from '../../model/budgets/app.ts';
+import { type App, type AppDetails, type AppSecrets, GRANTS, mqttTopicOf } from '../../model/budgets/app.ts';
 import type { AppUsage } from '../../model/budgets/app-storage.ts';
 import { NO_IMPACT, noting } from '../../model/operations/impact.ts';
 import type { AccessReply, AccessRequest } from '../../requests/calls/access.ts';
@@ -15,7 +15,7 @@ import { Apps, newSecrets } from '../apps/apps.ts';
 import { connectionsOf } from '../apps/connections.ts';
 import { deletionImpact } from '../apps/deletion-impact.ts';
 import { grantRule } from '../apps/rules.ts';
-import { measure } from '../apps/storage.ts';
+import { measure, readOwners } from '../apps/storage.ts';
 import { IF_NONE_MATCH } from '../conditions.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { ApiError, notFound } from '../errors.ts';
@@ -57,8 +57,12 @@ export function appRoutes(api: Api): void {
     return client.call(request).finally(() => client.close());
   }
 
-  const topicsOf = (app: string, all: readonly string[]): string[] =>
-    all.filter((topic) => appNameOf(topic) === app || topic === vhostTopicOf(broker.settings, app));
+  const ownerOf = async (topic: string): Promise<string> => (await readOwners(broker))(topic);
+
+  async function topicsOf(app: string, all: readonly string[]): Promise<string[]> {
+    const appOf = await readOwners(broker);
+    return all.filter((topic) => appOf(topic) === app || topic === vhostTopicOf(broker.settings, app));
+  }
 
   function requireTeamOrAdmin(session: Session, owner: string | undefined): void {
     if (!session.teams.some((app) => app === owner)) session.require('alter', CLUSTER);
@@ -137,13 +141,13 @@ export function appRoutes(api: Api): void {
     },
     async ({ session, params: { name }, query }): Promise<Page<{ description: string }>> => {
       const { grant } = query;
-      requireTeamOrAdmin(session, grant && appNameOf(grant));
+      requireTeamOrAdmin(session, grant && (await ownerOf(grant)));
       const apps = await Apps.load(api, session);
       apps.definitionOf(name);
       const topics = await broker.monitor({ kind: 'topicNames' });
       const found =
         grant === undefined
-          ? await affectedByDeletion(api, apps.rules, name, topicsOf(name, topics))
+          ? await affectedByDeletion(api, apps.rules, name, await topicsOf(name, topics))
           : affectedByGrant(grant, topics, apps.names);
       return page(
         found.map((description) => ({ description })),
@@ -197,7 +201,7 @@ export function appRoutes(api: Api): void {
       if (dryRun) {
         await apps.checkDeletion(name, data);
         const topics = await broker.monitor({ kind: 'topicNames' });
-        return { dryRun, impact: data ? await deletionImpact(broker, name, topicsOf(name, topics)) : NO_IMPACT };
+        return { dryRun, impact: data ? await deletionImpact(broker, name, await topicsOf(name, topics)) : NO_IMPACT };
       }
       await apps.delete(name, { account: true, data });
       return { dryRun, impact: NO_IMPACT };
@@ -212,9 +216,10 @@ export function appRoutes(api: Api): void {
       body: GRANT,
     },
     async ({ session, params: { name }, body: { access, topic } }) => {
-      requireTeamOrAdmin(session, appNameOf(topic));
+      const owner = await ownerOf(topic);
+      requireTeamOrAdmin(session, owner);
       (await Apps.load(api, session)).requireLive(name);
-      await change(session, appNameOf(topic), { call: 'alterAcls', add: [grantRule(name, access, topic)], remove: [] });
+      await change(session, owner, { call: 'alterAcls', add: [grantRule(name, access, topic)], remove: [] });
     },
   );
 
@@ -222,10 +227,11 @@ export function appRoutes(api: Api): void {
     '/apps/:name/grants',
     { summary: 'Revoke a grant', access: 'delegated', query: { ...GRANT, ...DRY_RUN }, respondsToDryRun: true },
     async ({ session, params: { name }, query: { access, topic, dryRun }, run }) => {
-      requireTeamOrAdmin(session, appNameOf(topic));
+      const owner = await ownerOf(topic);
+      requireTeamOrAdmin(session, owner);
       (await Apps.load(api, session)).requireLive(name);
       const remove = [grantRule(name, access, topic)];
-      const reply = await change(session, appNameOf(topic), {
+      const reply = await change(session, owner, {
         call: 'alterAcls',
         add: [],
         remove,

@@ -1,7 +1,7 @@
 /** Lists and manages the plugins of all nodes. */
 
 import { Type } from '@sinclair/typebox';
-import type { Api } from '../api.ts';
+import { type Api, flag } from '../api.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { PAGE, page } from '../lists.ts';
 
@@ -16,9 +16,16 @@ export function pluginRoutes(api: Api): void {
     {
       summary: "Add a plugin from the nodes' plugin.folder, or replace its options",
       access: 'delegated',
-      body: { file: Type.String({ minLength: 1 }), options: Type.Optional(Type.Record(Type.String(), Type.Unknown())) },
+      body: {
+        file: Type.String({ minLength: 1 }),
+        options: Type.Optional(Type.Record(Type.String(), Type.Unknown())),
+        app: Type.Optional(Type.String({ minLength: 1, description: 'The app to which its keyed actors belong.' })),
+        adopt: flag('Let the app take over the topics that the actors already have.'),
+      },
     },
-    async ({ session, body }) => ({ items: await (await session.admin()).addPlugin(body.file, body.options) }),
+    async ({ session, body: { file, options, ...owner } }) => ({
+      items: await (await session.admin()).addPlugin(file, options, owner),
+    }),
   );
   api.delete(
     '/plugins/:name',

@@ -35,6 +35,8 @@ const PASSED_ON = [
   'producer',
   'setup',
   'defaultPorts',
+  'apply',
+  'app',
 ] as const;
 
 interface Flags
@@ -42,6 +44,7 @@ interface Flags
     Pick<ChaosOptions, (typeof PASSED_ON)[number]> {
   readonly keepNode?: string;
   readonly seed?: string;
+  readonly ports?: string;
   readonly exactlyOnce?: true;
   readonly ordered?: true;
   readonly waitReady?: true;
@@ -60,6 +63,9 @@ function withNodeFlags(target: Command, { dependencies }: CommandContext): Comma
   }
   return target
     .option('--config <file>', 'YAML settings file for the nodes')
+    .option('--apply <file>', 'a file for "callboard apply", such as that of production, with its accounts and apps')
+    .option('--app <name>', 'the app of that file to which the keyed actors of --plugins belong')
+    .option('--ports <first-last>', 'the range of ports that the run may use, such as 20000-20099')
     .addHelpText('after', '\nThe flags of "callboard start", such as --plugins and --shards, apply to every node.');
 }
 
@@ -95,6 +101,13 @@ function withApplicationFlags(target: Command): Command {
     .option('--default-ports', 'serve the program at the usual ports, such as 9092, 1883 and 5672');
 }
 
+function parsePorts(text: string): [number, number] {
+  const [, first, last] = /^(\d+)-(\d+)$/.exec(text) ?? [];
+  if (first === undefined)
+    throw usage(`--ports is "${text}"; expected the first and the last port, such as 20000-20099`);
+  return [Number(first), Number(last)];
+}
+
 /** Leaves out the defaults that depend on other options. */
 function optionsOf(flags: Flags, self: Command): ChaosOptions {
   const isGiven = (name: keyof Flags): boolean => self.getOptionValueSource(name) === 'cli';
@@ -123,6 +136,7 @@ function optionsOf(flags: Flags, self: Command): ChaosOptions {
     ...(flags.pause !== undefined && { pauseMs: parseDuration(flags.pause) }),
     ...(flags.copies !== undefined && { copies: parseCount(flags.copies, 1, 'number of copies') }),
     ...(flags.keepNode !== undefined && { keptNode: parseCount(flags.keepNode, 1, 'node') }),
+    ...(flags.ports !== undefined && { ports: parsePorts(flags.ports) }),
     ...(flags.seed !== undefined && { seed: parseCount(flags.seed, 0, 'seed') }),
   };
 }

@@ -38,7 +38,12 @@ export function pluginCommand(context: CommandContext): Command {
     if (action === 'add')
       self
         .argument('<file>', 'the name of a .ts or .js file in plugin.folder')
-        .option('--options <json>', 'a JSON object, or @FILE for a local file that has one', '{}');
+        .option('--options <json>', 'a JSON object, or @FILE for a local file that has one', '{}')
+        .option(
+          '--app <name>',
+          "run its keyed actors with this app's rights and limits (default: the app that they have)",
+        )
+        .option('--adopt', 'let the app take over the topics that the actors already have');
     else if (action !== 'list') self.argument('<name>', "the plugin's name");
     if (action === 'remove') {
       parent.addCommand(operationAction(context, self, remove));
@@ -46,10 +51,11 @@ export function pluginCommand(context: CommandContext): Command {
     }
     withTimeout(self).action(async () => {
       const [subject = ''] = self.args;
-      const options = action === 'add' ? await readOptions(self.opts().options) : {};
+      const { options: given, app, adopt } = self.opts();
+      const options = action === 'add' ? await readOptions(given) : {};
       const plugins = await withTimedClient(self, context, (client, limits) => {
         if (action === 'list') return client.admin().listPlugins(limits);
-        if (action === 'add') return client.admin().addPlugin(subject, options, limits);
+        if (action === 'add') return client.admin().addPlugin(subject, options, { ...limits, app, adopt });
         return client.admin().changePlugin(subject, action, limits);
       });
       printResult(context, self, plugins, () => pluginsText(plugins));
@@ -90,10 +96,25 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
     waiting === undefined ? [] : `${name} on node ${node} is waiting: ${waiting}`,
   );
   const hasActors = plugins.some(({ version }) => version !== undefined);
+  const hasApps = plugins.some(({ app }) => app !== undefined);
   const rows = table(
     plugins.map(
-      ({ name, node, state, restarts, memoryBytes, intercepts, consumes, partitions, version, digest, lastError }) => ({
+      ({
         name,
+        app,
+        node,
+        state,
+        restarts,
+        memoryBytes,
+        intercepts,
+        consumes,
+        partitions,
+        version,
+        digest,
+        lastError,
+      }) => ({
+        name,
+        ...(hasApps && { app: app ?? '-' }),
         node,
         state,
         restarts,

@@ -1,7 +1,7 @@
 /** Decides which consumers of an app's topic keep less of it from retention, because they belong to others. */
 import { savedUses } from '../../model/activity/saved-uses.ts';
 import { USE_DOCUMENTS, type Use } from '../../model/activity/use.ts';
-import { appNameOf, appOfTopic, findApp } from '../../model/budgets/app.ts';
+import { appOfTopic, findApp, ownerNameOf } from '../../model/budgets/app.ts';
 import type { Documents } from '../../model/metadata/documents.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import type { Policy } from './policy.ts';
@@ -59,7 +59,8 @@ function consumersOf(documents: Documents, topic: TopicName, decide: (user: stri
       return true;
     },
     hasGroup(name, creators) {
-      if (findApp(documents, appNameOf(name)) === undefined || !has(appNameOf(name))) return false;
+      const app = ownerNameOf(documents, name);
+      if (findApp(documents, app) === undefined || !has(app)) return false;
       const document = documents.get(USE_DOCUMENTS, String(topic.id));
       uses ??= savedUses(document ? [document] : []);
       const users = uses.filter(({ via }) => via === name).map(({ user }) => user);

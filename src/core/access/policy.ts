@@ -10,12 +10,14 @@ import {
   patternOf,
   type Resource,
   type ResourceType,
+  ruleKey,
   type StoredSecret,
   type TopicMode,
   type WildcardClients,
 } from '../../model/access/access.ts';
 import type { ScramCredentials } from '../../model/access/password-hash.ts';
 import { SSO_GROUP, SSO_USER } from '../../model/access/principal.ts';
+import { ownerRules } from '../../model/components/actor-owners.ts';
 import { type Fault, type FaultCode, fault } from '../../model/faults.ts';
 import type { MetadataDocument } from '../../model/metadata/documents.ts';
 import { isStateTopic } from '../../model/mirror/link.ts';
@@ -24,7 +26,7 @@ import { BanIndex, endOf } from './bans.ts';
 import { decide, denyingRule } from './rules.ts';
 import { VersionedMap } from './versioned-map.ts';
 
-export const AUTH_NAMESPACE = 'auth';
+export { AUTH_NAMESPACE } from '../../model/access/access.ts';
 
 export interface Secrets {
   /** A random value. It is replaced together with a credential, which ends existing logins. */
@@ -58,8 +60,7 @@ export const documentKeys = {
   /** Holds the group, as `sso-group:NAME`. */
   team: (app: string): string => `team/${app}`,
   ban: ({ type, name }: Ban): string => `ban/${type}/${name}`,
-  rule: ({ effect, user, address, action, type, name, prefix }: AclRule): string =>
-    `rule/${JSON.stringify([effect, user, address, action, type, name, prefix])}`,
+  rule: ruleKey,
 };
 
 export interface PolicyOptions {
@@ -94,6 +95,12 @@ const BLOCKING_MODE: Partial<Record<Action, TopicMode>> = { read: 'write-only', 
 type Changes<Value> = Map<string, Value | null>;
 export type StoredAccount = Account & { readonly version: number };
 type Team = { readonly app: string; readonly group: string };
+type Owner = { readonly app: string; readonly rules: ReadonlyMap<string, AclRule> };
+
+const ownerOf = (plugin: string, app: string): Owner => ({
+  app,
+  rules: new Map(ownerRules(app, plugin).map((rule) => [ruleKey(rule), rule])),
+});
 
 export class Policy {
   readonly version: number;
@@ -105,6 +112,8 @@ export class Policy {
   readonly rotations: VersionedMap<{ readonly name: string; readonly until: number }>;
   readonly topicModes: VersionedMap<TopicMode>;
   readonly #teams: VersionedMap<Team>;
+  /** By the plugin whose keyed actors belong to an app. */
+  readonly #owners: VersionedMap<Owner>;
   /** By document key, like each user's rules. */
   readonly #bans: VersionedMap<Ban>;
   #banIndex: BanIndex | undefined;
@@ -123,6 +132,7 @@ export class Policy {
     const accounts: Changes<StoredAccount> = new Map();
     const topicModes: Changes<TopicMode> = new Map();
     const teams: Changes<Team> = new Map();
+    const owners: Changes<Owner> = new Map();
     const bans: Changes<Ban> = new Map();
     const rulesByUser: Changes<Map<string, AclRule>> = new Map();
     const rulesBefore = before === undefined ? new VersionedMap<ReadonlyMap<string, AclRule>>() : before.#rulesByUser;
@@ -136,6 +146,7 @@ export class Policy {
       else if (kind === 'user') accounts.set(value?.name ?? name, value && { ...value, version });
       else if (kind === 'topic') topicModes.set(name, value);
       else if (kind === 'team') teams.set(name, value && { app: name, group: value });
+      else if (kind === 'actors') owners.set(name, value && ownerOf(name, value));
       else if (kind === 'ban') bans.set(key, value);
       else if (kind === 'rule') {
         const user: string = value?.user ?? JSON.parse(name)[1];
@@ -157,6 +168,7 @@ export class Policy {
     );
     this.topicModes = (before?.topicModes ?? new VersionedMap()).with(topicModes);
     this.#teams = (before === undefined ? new VersionedMap<Team>() : before.#teams).with(teams);
+    this.#owners = (before === undefined ? new VersionedMap<Owner>() : before.#owners).with(owners);
     this.#bans = (before === undefined ? new VersionedMap<Ban>() : before.#bans).with(bans);
     if (before !== undefined && bans.size === 0) this.#banIndex = before.#banIndex;
     this.#rulesByUser = rulesBefore.with(rulesByUser);
@@ -281,7 +293,8 @@ export class Policy {
   }
 
   #rulesOf(names: readonly string[]): ReadonlyMap<string, AclRule>[] {
-    return [...names, '*'].flatMap((name) => this.#rulesByUser.get(name) ?? []);
+    const onActors = [...this.#owners.values()].flatMap(({ app, rules }) => (names.includes(app) ? [rules] : []));
+    return [...[...names, '*'].flatMap((name) => this.#rulesByUser.get(name) ?? []), ...onActors];
   }
 
   #grantsOf(principal: Principal): Grants {

@@ -1,14 +1,16 @@
 /** Holds clients' changes of topics to the limits of their apps. Mirrors and restores are exempt, but count. */
+
 import type { Allowance } from '../../model/access/access.ts';
 import { SSO_USER } from '../../model/access/principal.ts';
 import {
-  appNameOf,
   findApp,
   isNamedAfterApp,
   isOutcomeTopic,
   mqttTopicOf,
+  ownerNameOf,
   takenByApp,
 } from '../../model/budgets/app.ts';
+import { mayBeOwned } from '../../model/components/components.ts';
 import { type Fault, fault } from '../../model/faults.ts';
 import { RESULT_PARTITIONS, resultsTopicOf } from '../../model/queues/job.ts';
 import type { Topic } from '../../model/topics/topic.ts';
@@ -24,7 +26,7 @@ const reserveOf = (topic: string, partitions: number): number =>
   topic.endsWith(resultsTopicOf('')) ? Math.max(1, partitions + 1 - Object.keys(RESULT_PARTITIONS).length) : partitions;
 
 /**
- * @param change only the admin server sets `ignoresAppLimit`, for which no protocol has a field.
+ * @param change only the admin server and plugins set `ignoresAppLimit`, for which no protocol has a field.
  * @param after the topic as the change would leave it.
  */
 export function checkAppChange(
@@ -32,7 +34,8 @@ export function checkAppChange(
   change: CatalogChange & { readonly ignoresAppLimit?: boolean },
   after: Topic,
 ): Fault | null {
-  const app = findApp(catalog.shared.documents, appNameOf(after.name));
+  const { documents } = catalog.shared;
+  const app = findApp(documents, ownerNameOf(documents, after.name));
   if (app === undefined || app.state === 'deleting') return null;
   const before = catalog.topic(after.name);
   const isForMqtt = (topic?: Topic): boolean =>
@@ -55,7 +58,7 @@ export function checkAppChange(
   let all = 0;
   let outcomes = 0;
   for (const { name, partitions } of catalog.topics()) {
-    if (!name.includes(app.name) || appNameOf(name) !== app.name) continue;
+    if (!(name.includes(app.name) || mayBeOwned(name)) || ownerNameOf(documents, name) !== app.name) continue;
     all += partitions.length;
     if (isOutcomeTopic(name)) outcomes += reserveOf(name, partitions.length);
   }

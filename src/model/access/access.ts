@@ -181,3 +181,9 @@ export type StoredSecret = string | { readonly keyId: string; readonly encrypted
 
 /** The values of the setting `mqtt.wildcardClients`. */
 export type WildcardClients = 'all-rules' | 'own-rules' | 'plain-ids';
+
+/** The documents of the accounts and rules. */
+export const AUTH_NAMESPACE = 'auth';
+
+export const ruleKey = ({ effect, user, address, action, type, name, prefix }: AclRule): string =>
+  `rule/${JSON.stringify([effect, user, address, action, type, name, prefix])}`;

@@ -42,9 +42,12 @@ export const reachesTwiceLimit = (app: AppRecord, bytes = 0): boolean => reaches
 export const storageRefusal = (documents: Documents, topic: string | undefined, mayDouble = false): Fault | null =>
   stateRefusal(documents, topic ?? '') ?? fullAppRefusal(documents, topic, mayDouble);
 
+/** Only keyed actors write to these, and they must do so to finish their messages or to delete themselves. */
+const ACTOR_STORE = /^plugin\.[\w-]+\.(state|repartition)$/;
+
 /** Null unless the topic belongs to an app that may store no more in it. */
 export function fullAppRefusal(documents: Documents, topic: string | undefined, mayDouble = false): Fault | null {
-  const app = topic === undefined ? undefined : appOfTopic(documents, topic);
+  const app = topic === undefined || ACTOR_STORE.test(topic) ? undefined : appOfTopic(documents, topic);
   if (app === undefined) return null;
   const stored = readAppDocument<StoredBytes>(documents, fullKey(app.name));
   const hasReserve = topic !== app.vhostTopic && isOutcomeTopic(topic as string);

@@ -1,8 +1,12 @@
 /**
  * Apps. An app is a user, rules, a quota and a virtual host with one name. Only its limits on partitions and stored
- * bytes are state of its own, and they apply to the topics with its prefix, whichever user writes to them.
+ * bytes are state of its own, and they apply to the topics with its prefix and to those of its keyed actors, whichever
+ * user writes to them.
  */
 
+import { AUTH_NAMESPACE, ruleKey } from '../access/access.ts';
+import { ownerOfActors, pluginOfName } from '../components/actor-owners.ts';
+import { isInbox } from '../components/keyed-actors.ts';
 import { type Fault, fault } from '../faults.ts';
 import { type Documents, parsedDocument } from '../metadata/documents.ts';
 import { resultsTopicOf } from '../queues/job.ts';
@@ -102,6 +106,7 @@ export interface AppSecrets {
 
 const GROUP_TOPIC_PREFIXES = [ROCKETMQ_RETRY_PREFIX, ROCKETMQ_DEAD_LETTER_PREFIX];
 const OUTCOME_SUFFIXES = [retryTopicOf(''), deadLetterTopicOf(''), resultsTopicOf('')];
+const ACTOR_OUTCOME_TOPIC = /^plugin\.[\w-]+\.(inbox\.reply|control|log)$/;
 
 export const topicPrefixesOf = (app: string): string[] => ['', ...GROUP_TOPIC_PREFIXES].map((one) => `${one}${app}.`);
 export const mqttTopicOf = (app: string): string => `${app}.mqtt`;
@@ -109,7 +114,8 @@ export const mqttTopicOf = (app: string): string => `${app}.mqtt`;
 /** Consumers write to such a topic in order to finish a message, so it has a reserve beyond the app's limits. */
 export const isOutcomeTopic = (topic: string): boolean =>
   GROUP_TOPIC_PREFIXES.some((prefix) => topic.startsWith(prefix)) ||
-  OUTCOME_SUFFIXES.some((suffix) => topic.endsWith(suffix));
+  OUTCOME_SUFFIXES.some((suffix) => topic.endsWith(suffix)) ||
+  ACTOR_OUTCOME_TOPIC.test(topic);
 
 /** Such as `shop.dlq`: a queue or group that is named like the app would keep its messages there. */
 export const isNamedAfterApp = (topic: string): boolean =>
@@ -135,8 +141,40 @@ export function appNameOf(topic: string): string {
   return topic.slice(start, Math.max(start, topic.indexOf('.', start)));
 }
 
+/** Like {@link appNameOf}, but the group and the topics of keyed actors give the app to which those belong. */
+export const ownerNameOf = (documents: Documents, name: string): string =>
+  ownerOfActors(documents, pluginOfName(name)) ?? appNameOf(name);
+
+/** Changes whenever {@link appOfTopic} may have another result. */
+export const ownersVersion = (documents: Documents): number =>
+  documents.version(APP_DOCUMENTS) + documents.version(AUTH_NAMESPACE);
+
+const soleSenders = new WeakMap<Documents, { version: number; byInbox: Map<string, AppRecord | undefined> }>();
+
+/** The only app that has a grant to produce to an inbox. A grant for the topics of several plugins does not count. */
+function soleSenderOf(documents: Documents, inbox: string): AppRecord | undefined {
+  const version = ownersVersion(documents);
+  const known = soleSenders.get(documents);
+  const byInbox = known?.version === version ? known.byInbox : new Map<string, AppRecord | undefined>();
+  if (byInbox.has(inbox)) return byInbox.get(inbox);
+  const rule = { effect: 'allow', address: '*', action: 'write', type: 'topic', name: inbox, prefix: true } as const;
+  const grants = [rule, { ...rule, prefix: false }, { ...rule, name: inbox.slice(0, -'inbox'.length) }];
+  const senders = documents
+    .list(APP_DOCUMENTS)
+    .flatMap((document) => (document.key.startsWith(appKey('')) ? (parsedDocument<AppRecord>(document) ?? []) : []))
+    .filter(({ name: user }) => grants.some((grant) => documents.get(AUTH_NAMESPACE, ruleKey({ ...grant, user }))));
+  soleSenders.set(documents, { version, byInbox: byInbox.set(inbox, senders.length === 1 ? senders[0] : undefined) });
+  return byInbox.get(inbox);
+}
+
+/**
+ * The app for whose limits a topic counts. The inbox of actors that belong to no app counts for the app that sends to them,
+ * if there is only one, because that app could otherwise store any amount there.
+ */
 export function appOfTopic(documents: Documents, topic: string): AppRecord | undefined {
   if (documents.version(APP_DOCUMENTS) === 0) return undefined;
   const byVhost = findApp(documents, topic.slice(topic.lastIndexOf('.') + 1));
-  return byVhost?.vhostTopic === topic ? byVhost : findApp(documents, appNameOf(topic));
+  if (byVhost?.vhostTopic === topic) return byVhost;
+  const owner = findApp(documents, ownerNameOf(documents, topic));
+  return owner ?? (isInbox(topic) ? soleSenderOf(documents, topic) : undefined);
 }

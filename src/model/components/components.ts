@@ -61,7 +61,7 @@ export interface Consumed {
 const CONNECTOR_PREFIX = namesOfConnector('').plugin;
 const TOPIC_PREFIX = 'plugin.';
 /** A wildcard leaves out the topics of components, which would feed a consumer its own output. */
-const COMPONENT_TOPIC = /^plugin\.[\w-]+\.(dlq|repartition|control|(retry|state|inbox)(\..+)?)$/;
+const COMPONENT_TOPIC = /^plugin\.[\w-]+\.(dlq|log|repartition|control|(retry|state|inbox)(\..+)?)$/;
 
 export const groupOfPlugin = (plugin: string): string => TOPIC_PREFIX + plugin;
 

@@ -96,6 +96,8 @@ export interface PluginStatus {
   readonly memoryBytes: number;
   /** It was added at run time, and not by the `plugins` setting. */
   readonly added: boolean;
+  /** The app to which its keyed actors belong. */
+  readonly app?: string;
   /** How many partitions its consumer reads on this node. */
   readonly partitions: number;
   /** Up to ten partitions that make no progress, each with the reason. */

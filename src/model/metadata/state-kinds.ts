@@ -156,6 +156,7 @@ export const STATE_KINDS = {
     documents: [
       ['apps', ''],
       ['auth', 'team/'],
+      ['auth', 'actors/'],
     ],
     ...OF_SITE,
     export: 'apps',

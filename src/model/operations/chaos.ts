@@ -139,6 +139,12 @@ export interface ChaosOptions extends ChaosApplicationOptions {
   readonly settings?: Readonly<Record<string, unknown>>;
   /** The path of a settings file for every node. */
   readonly config?: string;
+  /** The path of a file for `callboard apply`. If it has users, rules or apps, the nodes require logins. */
+  readonly apply?: string;
+  /** The keyed actors in the `plugins` setting belong to this app of the applied file. */
+  readonly app?: string;
+  /** The first and the last port that the run may use. */
+  readonly ports?: readonly [first: number, last: number];
   readonly onProgress?: (line: string) => void;
   readonly signal?: AbortSignal;
   /** Receives what was found until `signal` aborted, before the run rejects. */

@@ -11,6 +11,8 @@ export interface AddedPlugin extends StoredOptions {
   readonly file: string;
   /** As last loaded. It holds back the plugin's topics on a node that has not loaded the file yet, or lacks it. */
   readonly manifest: Manifest;
+  /** The app of its keyed actors. They do not run without it, also if a restore has brought back only this document. */
+  readonly app?: string | undefined;
   /** When it was first added and last replaced, in Unix ms. The former orders the interceptors. */
   readonly addedAt: number;
   readonly changedAt: number;

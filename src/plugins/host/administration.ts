@@ -1,14 +1,16 @@
 /** Lists, adds, removes, reloads, disables and enables plugins on all nodes. */
 
 import { basename } from 'node:path';
-import type { ManageCall } from '../../../actors/plugins/contract.ts';
+import type { ManageCall, OwnerChange } from '../../../actors/plugins/contract.ts';
 import { oneAtATime } from '../../../runtime/platform/promises.ts';
 import { CallboardError } from '../../client/errors.ts';
+import type { OwnerChoice } from '../../model/components/actor-owners.ts';
 import { DISABLED_PLUGINS } from '../../model/components/components.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX, type PluginStatus, parseOptions } from '../../model/components/plugins.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
 import type { NodeId } from '../../model/ids.ts';
 import { type Broker, faultOf } from '../broker.ts';
+import { requireAccess, storeOwner } from '../owner.ts';
 import type { Manifest } from '../worker-protocol.ts';
 import type { AddedPlugin } from './added-plugins.ts';
 import { askNodes, type ChangePlan, changeEverywhere, invalid, type Step, takeStep } from './changes.ts';
@@ -79,16 +81,17 @@ export class PluginAdministration {
     }));
   }
 
-  async #add({ file = '', options = '{}' }: Step, all: readonly PluginStatus[]): Promise<PluginStatus[]> {
+  async #add({ file = '', options = '{}', app, adopt }: Step, all: readonly PluginStatus[]): Promise<PluginStatus[]> {
     const parsed = parseOptions(options);
     if (!parsed.ok) throw CallboardError.from(parsed.fault);
-    const planOf = (manifest: Manifest, now: number) => this.#planAdd(file, parsed.value, all, manifest, now);
-    return changeEverywhere(this.#broker, { name: '', file, options }, planOf);
+    if (adopt && app === undefined) throw invalid('adopt needs the app that takes over the actors');
+    const addition = { file, options: parsed.value, app, adopt };
+    const planOf = (manifest: Manifest, now: number) => this.#planAdd(addition, all, manifest, now);
+    return changeEverywhere(this.#broker, { name: '', file, options, app }, planOf);
   }
 
   async #planAdd(
-    file: string,
-    options: object,
+    { file, options, app, adopt }: OwnerChoice & { readonly file: string; readonly options: object },
     all: readonly PluginStatus[],
     manifest: Manifest,
     now: number,
@@ -101,17 +104,34 @@ export class PluginAdministration {
     const { stored, version: ifVersion } = await this.#readAdded(name);
     if (stored && stored.file !== basename(file))
       throw invalid(`${stored.file} was already added under the name ${name}; remove it first`);
+    const owner = await this.#chooseOwner(manifest, { app: app ?? stored?.app, adopt });
     if (!stored) await this.#writeDisabled(name, false);
     const added: AddedPlugin = {
-      ...{ file: basename(file), manifest },
+      ...{ file: basename(file), manifest, app: owner.after },
       ...this.#pluginList.options.seal(name, options),
       ...{ addedAt: stored?.addedAt ?? now, changedAt: now },
     };
     const write = { key: name, json: JSON.stringify(added), ifVersion };
     return {
       starts: !all.some((plugin) => plugin.name === name && plugin.state === 'disabled'),
-      commit: async () => (await this.#broker.writeDocuments(ADDED_PLUGINS, [write])).version,
+      commit: async () => {
+        await storeOwner(this.#broker, name, owner);
+        return (await this.#broker.writeDocuments(ADDED_PLUGINS, [write])).version;
+      },
     };
+  }
+
+  /** @throws unless the app's rights cover the topics that the actors declare. */
+  async #chooseOwner({ name: plugin, consumes, declaration }: Manifest, choice: OwnerChoice): Promise<OwnerChange> {
+    const owner = await this.#broker.gateway<OwnerChange>({ type: 'chooseOwner', plugin, ...choice });
+    const app = owner.after;
+    if (app === undefined) return owner;
+    if (declaration?.kind !== 'actors')
+      throw invalid(`the topics plugin.${plugin}.* belong to the keyed actors of app ${app}; delete them first`);
+    const topics = consumes.map((pattern) => pattern.replace(/\*$/, ''));
+    await requireAccess(this.#broker, { plugin, app, action: 'read', topics });
+    await requireAccess(this.#broker, { plugin, app, action: 'write', topics: [declaration.deadLetterTopic] });
+    return owner;
   }
 
   async #remove(name: string): Promise<PluginStatus[]> {

@@ -65,7 +65,7 @@ function commonManifest(prepared: readonly Prepared[]): Manifest {
 /** @param subject the name of a plugin, or a file with options. */
 export async function changeEverywhere(
   broker: Broker,
-  subject: Pick<Step, 'name' | 'file' | 'options'>,
+  subject: Pick<Step, 'name' | 'file' | 'options' | 'app'>,
   planOf: (manifest: Manifest, id: number) => Promise<ChangePlan>,
 ): Promise<PluginStatus[]> {
   const change = { id: brokerNow(), coordinator: broker.node };
@@ -88,9 +88,10 @@ export async function changeEverywhere(
 
 /** This node's part of a step. */
 export async function takeStep(pluginList: PluginList, step: Step, change: PluginChange): Promise<unknown[]> {
-  const { action, name, file, options = '{}', version = 0 } = step;
+  const { action, name, file, options = '{}', app, version = 0 } = step;
   if (action === 'prepare') {
-    const subject = file === undefined ? pluginList.named(name) : pluginList.sourceOf(file, JSON.parse(options), true);
+    const subject =
+      file === undefined ? pluginList.named(name) : pluginList.sourceOf(file, JSON.parse(options), true, { app });
     return subject ? [{ node: pluginList.broker.node, manifest: await pluginList.prepare(change, subject) }] : [];
   }
   const trial = pluginList.trial?.id === change.id ? pluginList.trial : undefined;

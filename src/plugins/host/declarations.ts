@@ -5,6 +5,7 @@
  */
 
 import { setTimeout } from 'node:timers/promises';
+import type { OwnerChange } from '../../../actors/plugins/contract.ts';
 import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import type { Logger } from '../../../runtime/ports.ts';
 import {
@@ -17,6 +18,7 @@ import {
 } from '../../model/components/components.ts';
 import { ADDED_PLUGINS, PLUGIN_CONSUMERS, pluginOfGroup } from '../../model/components/plugins.ts';
 import type { NodeId } from '../../model/ids.ts';
+import { storeOwner } from '../owner.ts';
 import { warnOfStores } from '../unused-stores.ts';
 import { askNodes } from './changes.ts';
 import type { PluginList } from './plugin-list.ts';
@@ -153,7 +155,9 @@ export class Declarations {
     const owner = presumeDeclaration(plugin, []);
     if (topics.some((topic) => topic === owner.deadLetterTopic || ownsTopic(owner, topic))) return;
     const { parts } = await broker.group({ call: 'committed', group } as const);
-    if (parts.length === 0) await this.#write(plugin, null, version);
+    if (parts.length > 0) return;
+    await this.#write(plugin, null, version);
+    await storeOwner(broker, plugin, await broker.gateway<OwnerChange>({ type: 'chooseOwner', plugin }));
   }
 
   #write(key: string, declaration: StoredDeclaration | null, ifVersion: number): Promise<unknown> {

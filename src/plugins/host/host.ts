@@ -20,15 +20,17 @@ import {
   UNVERIFIED_ORIGIN,
 } from '../../model/components/plugins.ts';
 import { failed, ok, type Result } from '../../model/faults.ts';
+import type { NodeId } from '../../model/ids.ts';
 import { Refusal } from '../../model/refusal.ts';
 import { textHeader } from '../../records/properties.ts';
 import { isClustered } from '../../settings/cluster.ts';
 import type { Settings } from '../../settings/settings.ts';
-import type { Ask } from '../broker.ts';
+import { type Ask, Broker } from '../broker.ts';
 import type { HookTable } from '../hook-table.ts';
 import type { Identity, Login } from '../index.ts';
 import { BATCH_MEMORY_SHARE, contentsOf, rebuildBatch } from '../worker/records.ts';
 import { type InterceptOutcome, machineMs } from '../worker-protocol.ts';
+import { withActorLogs } from './actor-logs.ts';
 import { PluginAdministration } from './administration.ts';
 import { CodeReport } from './code-report.ts';
 import { ConsumedTotal } from './consumed-total.ts';
@@ -72,7 +74,7 @@ export class PluginHost {
   #connectors: Connectors | undefined;
 
   constructor(settings: Settings, hooks: HookTable, ask: Ask, logger: Logger, createConnectors: CreateConnectors) {
-    this.#services = { ask, logger };
+    this.#services = { ask, logger: withActorLogs(logger, new Broker(settings.node as NodeId, ask)) };
     this.#batchBytesMax = Math.floor(settings['plugin.memory'] * BATCH_MEMORY_SHARE);
     this.#remainders = new Remainders(this.#batchBytesMax);
     this.#hooks = hooks;
@@ -115,6 +117,13 @@ export class PluginHost {
     this.#pluginList.follow();
     this.#declarations.start();
     this.#codeReport?.start();
+  }
+
+  /** Whether keyed actors of the settings have yet to create their topics, or to fail. */
+  get isStartingActors(): boolean {
+    return this.#pluginList.configured.some(
+      ({ manifest, state }) => manifest.actorVersion !== undefined && state === 'starting',
+    );
   }
 
   async stop(): Promise<void> {

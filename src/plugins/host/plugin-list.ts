@@ -4,6 +4,7 @@ import { EventEmitter, once } from 'node:events';
 import { resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import type { PluginChange } from '../../../actors/plugins/contract.ts';
+import type { OwnerChoice } from '../../model/components/actor-owners.ts';
 import { type Declaration, DISABLED_PLUGINS } from '../../model/components/components.ts';
 import { ADDED_PLUGINS, PLUGINS_MAX } from '../../model/components/plugins.ts';
 import type { NodeId } from '../../model/ids.ts';
@@ -83,12 +84,13 @@ export class PluginList {
   }
 
   /** @param file null for the schema validator. */
-  sourceOf(file: string | null, options: object = {}, isAdded = false): PluginSource {
+  sourceOf(file: string | null, options: object = {}, isAdded = false, owner: OwnerChoice = {}): PluginSource {
     const settings = this.#settings;
     return {
       worker: {
         file,
         options,
+        ...owner,
         node: settings.node as NodeId,
         isStandalone: !isClustered(settings),
         deadlineMs: settings['plugin.deadlineMs'],
@@ -142,8 +144,9 @@ export class PluginList {
     const entries = configuredPlugins(this.#settings.plugins);
     if (entries.length > PLUGINS_MAX)
       throw new Error(`plugins names ${entries.length} files; the limit is ${PLUGINS_MAX}`);
-    for (const { file, options } of entries) {
-      const plugin = await PluginSupervisor.load(this.sourceOf(resolve(file), options), this.#services, this.#changed);
+    for (const { file, options, ...owner } of entries) {
+      const source = this.sourceOf(resolve(file), options, false, owner);
+      const plugin = await PluginSupervisor.load(source, this.#services, this.#changed);
       const namesake = this.named(plugin.manifest.name);
       this.configured.push(plugin);
       if (namesake) throw new Error(`${namesake.status.file} and ${file} are both named ${plugin.manifest.name}`);
@@ -233,7 +236,7 @@ export class PluginList {
         continue;
       }
       const source = {
-        ...this.sourceOf(stored.file, {}, true),
+        ...this.sourceOf(stored.file, {}, true, { app: stored.app }),
         openOptions: () => this.options.open(name, this.#added.get(name)?.stored ?? stored),
       };
       const known = before.get(name);

@@ -127,6 +127,7 @@ export class PluginSupervisor {
   /** The waits of the process that has crashed. */
   #waits: readonly Wait[] = [];
   #calls = 0;
+  #isStopping = false;
   /** The code that has last started. A restart in a cluster runs it again, so that an edit does not take effect on one node. */
   #pinned: PluginCode | undefined;
   /** The last restart took the current files, and they have not started. */
@@ -381,6 +382,7 @@ export class PluginSupervisor {
   }
 
   stop(): Promise<void> {
+    this.#isStopping = true;
     if (this.state !== 'running') (this.#starting ?? this.#instance)?.kill('the node is stopping');
     return this.#serialize(() => this.#retire('stopped'));
   }
@@ -498,6 +500,7 @@ export class PluginSupervisor {
 
   /** @param attempt set if the `consume` handler was running. Its partition then backs off instead of the whole plugin. */
   #failed(reason: string, attempt: Stall | null = null): void {
+    if (this.#isStopping) return;
     this.#waits = this.#instance?.report.waits ?? this.#waits;
     if (reason.endsWith(MOVED)) {
       this.#restartNow();

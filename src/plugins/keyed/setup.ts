@@ -1,9 +1,12 @@
 /** Creates the topics of keyed actors, and refuses code that does not fit the state that they already hold. */
+import type { OwnerChange } from '../../../actors/plugins/contract.ts';
 import { CallboardError } from '../../client/errors.ts';
+import { logTopicOf } from '../../model/components/actor-owners.ts';
 import { STORE_SOURCE } from '../../model/components/plugins.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../model/limits.ts';
 import { isReadOnly } from '../../model/mirror/link.ts';
 import type { Topic, TopicSettings } from '../../model/topics/topic.ts';
+import { storeOwner } from '../owner.ts';
 import { DurableState } from '../worker/state.ts';
 import { STATE_SETTINGS } from '../worker/transactional-offset-store.ts';
 import type { KeyedTools } from './tools.ts';
@@ -21,6 +24,7 @@ const REPARTITION_SETTINGS: Partial<TopicSettings> = {
   unconsumedBytesMax: -1,
   batchBytesMax: BATCH_BYTES_MAX,
 };
+const LOG_SETTINGS: Partial<TopicSettings> = { cleanup: 'delete', retentionBytes: MIB, segmentBytes: MIB };
 /** A record has up to 256 KiB of state and as much of waiting messages, which JSON can make six times as long. */
 const STATE_BATCH_BYTES = 4 * MIB;
 
@@ -73,6 +77,7 @@ export class Setup {
   async createTopics(): Promise<Topic | null> {
     const { broker, topics } = this.#tools;
     const partitions = await this.check();
+    await this.#claim();
     const existing = await Promise.all(Object.values(topics).map((name) => broker.findTopic(name)));
     if (existing.some((topic) => isReadOnly(topic?.mirror))) return null;
     // Each of the two is marked as a store of the other, so no client can add partitions, even after the actors' removal.
@@ -89,6 +94,15 @@ export class Setup {
     if (!inbox.settings.keepUnconsumed && !inbox.own?.includes('keepUnconsumed'))
       await broker.alterTopic(inbox, { keepUnconsumed: true });
     return state;
+  }
+
+  /** Gives the actors to the app that the administrator has chosen. It comes first, so that they never run with more rights. */
+  async #claim(): Promise<void> {
+    const { broker, name: plugin, worker } = this.#tools;
+    const { app, adopt } = worker;
+    if (app === undefined) return;
+    await storeOwner(broker, plugin, await broker.gateway<OwnerChange>({ type: 'chooseOwner', plugin, app, adopt }));
+    await broker.ensureTopic(logTopicOf(plugin), 1, LOG_SETTINGS);
   }
 
   /** Call before a partition is opened. @throws if the actors must not run. */

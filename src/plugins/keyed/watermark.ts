@@ -5,10 +5,12 @@
  * It notes the ends of all source partitions, and advances to the time of that note once the group's offsets have passed
  * them. That needs no timestamps of producers, and no requests while no alarm is due. The partitions of a node share it.
  */
+
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import type { PartitionId, PartitionIndex } from '../../model/ids.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { faultOf } from '../broker.ts';
+import { denialsOf } from '../owner.ts';
 import type { KeyedTools } from './tools.ts';
 
 /** A source without a leader must not hold back the messages of the others for longer. */
@@ -65,10 +67,13 @@ export class Watermark {
   }
 
   async #advance(): Promise<void> {
-    const { clock } = this.#tools;
+    const { clock, broker, name: plugin } = this.#tools;
     const now = clock.monotonic();
     this.#sources ??= this.#listSources();
-    const sources = await this.#sources;
+    const all = await this.#sources;
+    // A topic that the actors' app may not read would hold back every alarm.
+    const denied = await denialsOf(broker, { plugin, action: 'read', topics: all.map(({ topic }) => topic.name) });
+    const sources = all.filter(({ topic }) => !denied.has(topic.name));
     this.sourceCount = sources.length;
     this.#note ??= { at: now, ends: await this.#endsOf(sources) };
     const { at, ends } = this.#note;

@@ -8,6 +8,7 @@ import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { Offset, PartitionId } from '../../model/ids.ts';
 import { faultOf } from '../broker.ts';
 import type { Versions } from '../keyed/versions.ts';
+import { requireAccess } from '../owner.ts';
 import type { Stall } from '../worker-protocol.ts';
 import { BatchLimit } from './batch-limit.ts';
 import { ConsumerCursor, type ConsumerTools, KEYED_ACTORS_HINT, type PluginTools, Stalls } from './consumer.ts';
@@ -98,6 +99,13 @@ export class Consumption implements TailedSource {
     const runsAtSource = mirror?.state === 'copying' && origin?.consumers?.includes(plan.group);
     // As a member of its group, the plugin would keep the offsets of a frozen topic's replacement from being copied.
     return plan.reads(name) && !runsAtSource && mirror?.state !== 'reversing';
+  }
+
+  /** @throws if the plugin's keyed actors belong to an app that may not read the topic. */
+  async checkRead(topic: string): Promise<void> {
+    const { broker, plan } = this.tools;
+    if (plan.actors)
+      await requireAccess(broker, { plugin: pluginOfGroup(plan.group), action: 'read', topics: [topic] });
   }
 
   /** Frees the stores of the partitions that have moved to another node. */

@@ -3,12 +3,14 @@
 import { CallboardError } from '../../client/errors.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
+import { pluginOfGroup } from '../../model/components/plugins.ts';
 import { BATCH_BYTES_MAX, MIB } from '../../model/limits.ts';
 import type { DeadLetterReason } from '../../model/queues/queue.ts';
 import { deadLetterRetention, keepHistory, originHeaders, withoutHistory } from '../../model/topics/derived-topics.ts';
 import { hasOwnName } from '../../model/topics/holders.ts';
 import { DEAD_LETTER } from '../../records/properties.ts';
 import type { Broker } from '../broker.ts';
+import { requireAccess } from '../owner.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 
 export type DeadLetterPlan = Pick<ConsumePlan, 'group' | 'retryTopic' | 'deadLetterTopic' | 'sink' | 'actors'>;
@@ -35,6 +37,7 @@ export async function deadLettersOf(
   deliveries = 1,
 ): Promise<OutgoingMessage[]> {
   const topic = plan.deadLetterTopic;
+  if (plan.actors) await requireAccess(broker, { plugin: pluginOfGroup(plan.group), action: 'write', topics: [topic] });
   const all = [...errors];
   const source = all[0] && (await broker.findTopic(all[0][0].topic));
   const target = await broker.ensureTopic(topic, 1, {

@@ -87,6 +87,12 @@ export class RunningPlugin {
 
   constructor({ definition, options: own }: Configured, environment: WorkerEnvironment) {
     const { broker, options, log, crash, clock, keeper, announce } = environment;
+    expect(
+      !options.app || !!definition.actors,
+      'app',
+      options.app,
+      'none, because only keyed actors can belong to an app',
+    );
     this.#definition = definition;
     this.#environment = environment;
     const declaration = declarationOf(definition, options.isBuiltIn === true);
@@ -97,6 +103,7 @@ export class RunningPlugin {
     const publisher = new Publisher(broker, now, {
       name,
       hasInterceptor: definition.intercept !== undefined,
+      hasActors: definition.actors !== undefined,
       deadLetterTopics: [plan?.deadLetterTopic, definition.singleton?.deadLetterTopic],
     });
     let decoders: Promise<Decoders> | undefined;
@@ -114,7 +121,10 @@ export class RunningPlugin {
         const { mqttPrefix = '', amqpExchange = '' } = settings;
         return { name: topic, partitions: partitions.length, mqttPrefix, amqpExchange };
       },
-      readTopic: (topic) => topicReaderOf(broker, topic),
+      readTopic: async (topic) => {
+        await this.consumption?.checkRead(topic);
+        return topicReaderOf(broker, topic);
+      },
       decoder: async (topic, values) => {
         decoders ??= import('./decoders.ts').then(({ Decoders }) => new Decoders(broker));
         return (await decoders).of(topic, values);

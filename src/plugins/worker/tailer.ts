@@ -55,6 +55,8 @@ export interface TailedSource {
   choose?(selected: readonly LedPartition[]): Promise<readonly LedPartition[]>;
   /** The partitions of this topic are opened again when it gains partitions. */
   readonly reopensOnGrowth?: string;
+  /** Called before a partition is opened, and before the messages of each read are handled. @throws if they must not be. */
+  checkRead?(topic: string): Promise<void>;
   assigned?(partitions: ReadonlySet<PartitionId>): void;
   /** Retention has overtaken the cursor. */
   missed?(partition: LedPartition, from: Offset, to: Offset): void;
@@ -189,6 +191,7 @@ export class Tailer {
     while (this.#isTailed(partition)) {
       try {
         progress.queuesFor('its committed offset and state');
+        await this.#source.checkRead?.(topic.name);
         const restartAt = isOutOfRange ? await this.#broker.offsetAt(id, 'begin') : null;
         if (cursor && restartAt !== null && restartAt > cursor.offset)
           this.#source.missed?.(partition, cursor.offset, restartAt);
@@ -254,6 +257,7 @@ export class Tailer {
     const bytesMax = Math.min(cursor.bytesMax ?? READ_BYTES_MAX, this.#publisher.batchBytesMax);
     progress.awaits("the partition's leader");
     const read = arrived ?? (await this.#broker.partition<'records'>(id, { type: 'read', offset, bytesMax }));
+    if (read.next > offset) await this.#source.checkRead?.(topic.name);
     progress.awaits('its messages to be handled');
     const taken = { messages: 0, bytes: 0 };
     const waitMs = await cursor.advance(counted(committedMessages(read, topic.name, index, offset), taken), read.next);

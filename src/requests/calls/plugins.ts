@@ -33,6 +33,7 @@ const status = struct<PluginStatus>({
   stalledSince: optional(natural()),
   version: optional(natural()),
   waiting: optional(anyString),
+  app: optional(anyString),
 });
 
 export const ACTOR_ACTIONS = ['requestIds', 'set', 'delete', 'migrate', 'skip'] as const;
@@ -49,7 +50,8 @@ export const pluginCalls = {
       add: 'change',
       remove: 'destroy',
     }),
-    needs: (r) => onCluster(r.action === 'list' ? 'describe' : 'alter')(),
+    // The handler of `list` checks the right, because an app sees its own actors.
+    needs: (r) => (r.action === 'list' ? [] : onCluster('alter')()),
     audited: (r, { reply }) => ({ subject: ['plugin', r.name || (reply?.plugins[0]?.name ?? r.file ?? '')] }),
     request: {
       action: oneOf(...PLUGIN_ACTIONS),
@@ -58,6 +60,9 @@ export const pluginCalls = {
       /** For `add`: a module in `plugin.folder`, and its options as JSON. */
       file: optional(text(1, 4_096)),
       options: optional(text(2, OPTIONS_CHARS_MAX)),
+      /** For `add`: the app to which the keyed actors belong, and whether it may take over their existing topics. */
+      app: optional(text(1, 63)),
+      adopt: optional(flag),
     },
     // A node of 0.6.0 sends `stalled` and `waiting` as `running`.
     reply: { plugins: list(converted(status, withPluginState), ITEMS_MAX) },

@@ -10,6 +10,7 @@ import {
   PROGRAM_SCENARIOS,
 } from '../../model/operations/chaos.ts';
 import { checkName } from '../../model/topics/topic.ts';
+import { portsIn } from '../free-ports.ts';
 import { mayHavePlugins } from './setup.ts';
 
 /** The history is kept in memory. */
@@ -111,6 +112,7 @@ export function withDefaults(given: ChaosOptions): Options {
   for (const name of [topic, given.outputTopic ?? topic].map((one) => checkName('topic', one)))
     if (!name.ok) throw new RangeError(name.fault.message);
   if (!(waitMsMax >= 0)) throw new RangeError(`waitMsMax is ${waitMsMax}; expected 0 or more`);
+  portsIn(given.ports);
   if (given.waitsForReady && !given.program) throw new RangeError('only a program can report that it is ready');
   const readsLines = (given.results ?? given.outputTopic) === undefined;
   if (testsPlugin && readsLines)

@@ -1,6 +1,8 @@
 /** What the steps of a chaos run share. */
+
 import type { Client } from '../../client/index.ts';
 import type { TestCluster } from '../cluster.ts';
+import type { AdminApi } from './accounts.ts';
 import type { History } from './history.ts';
 import type { Load } from './messages/load.ts';
 import type { Messages } from './messages/messages.ts';
@@ -23,6 +25,8 @@ export interface Stage {
   readonly cluster: TestCluster;
   /** It bypasses the links. */
   readonly client: Client;
+  /** Of each node. */
+  readonly adminApis: readonly [AdminApi, ...AdminApi[]];
   readonly messages: Messages;
   readonly links: Links;
   readonly traffic: Traffic;

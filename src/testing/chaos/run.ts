@@ -7,6 +7,7 @@ import { BATCH_BYTES_DEFAULT } from '../../model/limits.ts';
 import type { ChaosOptions, ChaosReport } from '../../model/operations/chaos.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
+import { adminApisOf, applyCommand, createLogin } from './accounts.ts';
 import { History, unquoted } from './history.ts';
 import { createTopics, type Destination } from './messages/destination.ts';
 import { Load } from './messages/load.ts';
@@ -80,12 +81,15 @@ async function runOnCluster(plan: Plan, settings: readonly Partial<Settings>[]):
   let client: Client | undefined;
   try {
     onProgress?.(`starting ${nodes} nodes, with seed ${seed}`);
-    cluster = await startCluster({ nodes, settings: (node) => settings[node - 1] ?? {} });
+    cluster = await startCluster({ nodes, ports: options.ports, settings: (node) => settings[node - 1] ?? {} });
     const transport: Transport = {
       open: (server, handlers) => tcp.open({ ...server, port: links.behind(server.port) }, handlers),
     };
-    client = await connect({ servers: cluster.servers, transport });
-    await runProgram({ ...plan, cluster, client }, programEnvironment(settings, options, 1));
+    const login = await createLogin(cluster);
+    client = await connect({ servers: cluster.servers, transport, ...login });
+    const credentials = login && { CALLBOARD_USER: login.user, CALLBOARD_PASSWORD: login.password };
+    const environment = { ...programEnvironment(settings, options, 1), ...credentials };
+    await runProgram({ ...plan, cluster, client, adminApis: adminApisOf(cluster, login) }, environment);
   } catch (error) {
     if (signal?.aborted) {
       history.unfinished.add('the run was interrupted');
@@ -108,8 +112,11 @@ async function runOnCluster(plan: Plan, settings: readonly Partial<Settings>[]):
   }
 }
 
-/** @param environment for the user's commands, with the nodes' own addresses. */
-async function runProgram(parts: Plan & Pick<Stage, 'cluster' | 'client'>, environment: Environment): Promise<void> {
+/** @param environment for the user's commands, with the nodes' own addresses and the run's login. */
+async function runProgram(
+  parts: Plan & Pick<Stage, 'cluster' | 'client' | 'adminApis'>,
+  environment: Environment,
+): Promise<void> {
   const { options, history, program, client, cluster } = parts;
   let waitingFor = '';
   const stage: Stage = {
@@ -120,11 +127,13 @@ async function runProgram(parts: Plan & Pick<Stage, 'cluster' | 'client'>, envir
       waitingFor = text && `; waiting ${text}`;
     },
   };
-  if (options.setup !== undefined)
-    await runCommand(options.setup, environment, SETUP_MS_MAX, options.signal).catch((error: Error) => {
+  const prepare = (title: string, command: string | readonly string[]): Promise<string> =>
+    runCommand(command, environment, SETUP_MS_MAX, options.signal).catch((error: Error) => {
       options.signal?.throwIfAborted();
-      throw new Error(`the setup command ${error.message}`);
+      throw new Error(`${title} ${error.message}`);
     });
+  if (options.apply !== undefined) await prepare('apply', applyCommand(options.apply, cluster.node(1).adminUrl));
+  if (options.setup !== undefined) await prepare('the setup command', options.setup);
   const mqttTopic = cluster.node(1).settings['mqtt.topic'] ?? 'mqtt';
   await createTopics(client, options, mqttTopic);
   const progress = setInterval(() => {
@@ -147,7 +156,7 @@ async function runProgram(parts: Plan & Pick<Stage, 'cluster' | 'client'>, envir
 }
 
 function withLoad(stage: Stage, destination: Destination, environment: Environment): Run {
-  const { options, history, client, cluster, messages } = stage;
+  const { options, history, client, adminApis, messages } = stage;
   const { name, settings } = destination.topic;
   const tooLarge = sizeProblemOf(messages, settings.batchBytesMax, `the topic ${name}`);
   if (tooLarge !== undefined) throw new Error(tooLarge);
@@ -162,7 +171,7 @@ function withLoad(stage: Stage, destination: Destination, environment: Environme
       : recipient === (options.queue ?? recipient) && !/^(plugin|connector)\./.test(recipient);
   const trace: Run['trace'] = async (id) => {
     const place = load.placeOf(id);
-    const all = place && (await recipientsOf(cluster.node(1).adminUrl, place));
+    const all = place && (await recipientsOf(adminApis[0], place));
     return all && { atMs: history.elapsedMs, recipients: all.filter(({ name }) => isOfApplication(name)) };
   };
   return { ...stage, load, results, trace, tracesAtKill: new Map() };

@@ -1,17 +1,20 @@
 /** The settings of a chaos run's nodes, and the environment through which a program finds them. */
+
 import { readFileSync } from 'node:fs';
 import { didYouMean } from '../../base/nearest.ts';
 import { decodeText } from '../../base/text-file.ts';
 import type { ChaosOptions } from '../../model/operations/chaos.ts';
 import { ConfigError, resolveSettings, thisMachine } from '../../settings/config.ts';
+import { configuredPlugins } from '../../settings/plugins.ts';
 import type { SettingKey, Settings } from '../../settings/settings.ts';
 import { readSettingsFile, type SettingsFile } from '../../settings/settings-file.ts';
-import { freePorts } from '../free-ports.ts';
+import { portsIn } from '../free-ports.ts';
+import { hasAccounts, newPassword } from './accounts.ts';
 import type { Links } from './program/links.ts';
 
-/** The harness chooses folders and addresses, and reaches the nodes without TLS or a login. */
+/** The harness chooses folders and addresses, and reaches the nodes without TLS. */
 const RESERVED =
-  /^(data|node|cluster\.(join|name|transport)|(auth|tls|proxy)\..*|.*\.(host|port|\w+Port|advertised|\w+Advertised))$/;
+  /^(data|node|cluster\.(join|name|transport)|auth\.(?!enabled$).*|(tls|proxy)\..*|.*\.(host|port|\w+Port|advertised|\w+Advertised))$/;
 
 const USUAL_PORTS = {
   'native.port': 7625,
@@ -42,7 +45,7 @@ function checkSettings({ settings: flags = {}, config }: ChaosOptions): Partial<
   const reserved = keys.filter((key) => RESERVED.test(key));
   if (reserved.length > 0)
     throw new RangeError(
-      `cannot set ${reserved.join(', ')}: a chaos run chooses its own folders and addresses, and has no TLS or logins`,
+      `cannot set ${reserved.join(', ')}: a chaos run chooses its own folders, addresses and ways to log in, and has no TLS`,
     );
   const { settings } = resolveSettings({ ...(file && { file }), flags, machine: thisMachine() });
   return Object.fromEntries(keys.map((key) => [key, settings[key as SettingKey]]));
@@ -54,17 +57,29 @@ export function mayHavePlugins(options: ChaosOptions): boolean {
   return Boolean(settings.plugins || (settings['plugin.folder'] && options.setup));
 }
 
+/** The settings that follow from the applied file and the app. */
+function accountSettings({ apply, app }: ChaosOptions, given: Partial<Settings>): Partial<Settings> {
+  const needsLogins = (apply !== undefined && hasAccounts(apply)) || given['auth.enabled'];
+  const logins = needsLogins && { 'auth.enabled': true, 'admin.password': given['admin.password'] || newPassword() };
+  if (app === undefined) return { ...logins };
+  if (!logins || !given.plugins) throw new RangeError('app needs plugins, and a file to apply that has the app');
+  return { ...logins, plugins: JSON.stringify(configuredPlugins(given.plugins).map((entry) => ({ app, ...entry }))) };
+}
+
 /** The settings of each node. For a program or an application, the nodes serve every protocol that is not switched off, behind the links. */
 export async function nodeSettings(
   options: ChaosOptions & { readonly isApplication: boolean },
   nodes: number,
   links: Links,
 ): Promise<Partial<Settings>[]> {
-  const given = checkSettings(options);
+  const checked = checkSettings(options);
+  const given = { ...checked, ...accountSettings(options, checked) };
   if (options.program === undefined && !options.isApplication) return Array(nodes).fill(given);
+  const freePorts = portsIn(options.ports);
   const all: Partial<Settings>[] = [];
   for (let node = 1; node <= nodes; node++) {
     const settings: Record<string, unknown> = { ...given, 'admin.port': await freePorts() };
+    settings['cluster.port'] = await freePorts(given.shards ?? 1);
     for (const [key, usual] of Object.entries(USUAL_PORTS)) {
       const [port, front] = [await freePorts(), options.defaultPorts && node === 1 ? usual : await freePorts()];
       await links.listen(front, port).catch((error: NodeJS.ErrnoException) => {

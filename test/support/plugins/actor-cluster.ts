@@ -265,6 +265,8 @@ export class ActorCluster {
         return { type: 'pluginResult', result: { ok: true, value: [] } };
       case 'chargeApp':
         return { type: 'pluginResult', result: { ok: true, value: null } };
+      case 'denyActors':
+        return { type: 'pluginResult', result: { ok: true, value: [] } };
       case 'mayLogCommits':
         return { type: 'pluginResult', result: { ok: true, value: true } };
       case 'ask':

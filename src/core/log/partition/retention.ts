@@ -118,11 +118,11 @@ export function boundaryKeeping(log: PartitionLog, bytes: number): number {
 /** Whether the log keeps consumed records only by the broker's own choice, so that a full disk may take them. */
 export function yieldsConsumed(
   { settings, partition, inMemory }: Pick<PartitionLog, 'settings' | 'partition' | 'inMemory'>,
-  isMqttOfApp = false,
+  isBrokersForApp = false,
 ): boolean {
   const { amqpExchange, mqttPrefix, retentionMs } = settings;
   const isOwn = amqpExchange === VHOST_TOPIC_MARK || mqttPrefix === DEFAULT_TOPIC_MARK || partition === RELOCATION_LOG;
-  return (isOwn || isMqttOfApp) && !inMemory && retentionMs >= 0 && retentionMs <= PRESET_RETENTION_MS;
+  return (isOwn || isBrokersForApp) && !inMemory && retentionMs >= 0 && retentionMs <= PRESET_RETENTION_MS;
 }
 
 /** Rolls the active segment if it begins below `unneededTo`, so that it can be deleted later. */

@@ -1,6 +1,8 @@
 /** Finds the topic through which messages reach the queue, exchange or MQTT name that the user has given. */
+
 import type { Client } from '../../../client/index.ts';
 import type { Topic } from '../../../model/topics/topic.ts';
+import type { AdminApi } from '../accounts.ts';
 import type { Options } from '../options.ts';
 import { createTopic } from '../steps.ts';
 import { PARTITIONS } from './messages.ts';
@@ -37,7 +39,7 @@ export async function createTopics(client: Client, options: Options, mqttTopic: 
 /** Returns what is still missing, as a sentence, until the program has created the destination. */
 export async function findDestination(
   client: Client,
-  adminUrl: string,
+  api: AdminApi,
   options: Options,
   mqttTopic: string,
 ): Promise<Destination | string> {
@@ -51,7 +53,7 @@ export async function findDestination(
     `the program has not created the ${what}${others.length > 0 ? `, but only ${others.slice(0, 10).join(', ')}` : ''}`;
   if (options.mqttName !== undefined) return inTopic(mqttTopic, 'the program has not connected with MQTT');
   if (exchange !== undefined) {
-    const names = await amqpNames(adminUrl, 'exchanges');
+    const names = await amqpNames(api, 'exchanges');
     const missing = absent(
       `exchange ${exchange}`,
       names.filter((name) => !/^$|^amq\./.test(name)),
@@ -65,17 +67,17 @@ export async function findDestination(
   const own = native.find(({ name }) => name === queue)?.topics.filter((name) => name !== `${queue}.retry`);
   if (own !== undefined)
     return inTopic(own.includes(queue) ? queue : own[0], `the queue ${queue} reads no topic that exists`);
-  const names = await amqpNames(adminUrl, 'queues');
+  const names = await amqpNames(api, 'queues');
   const missing = absent(`queue ${queue}`, [...native.map(({ name }) => name), ...names]);
   return names.includes(queue)
     ? inTopic(AMQP_TOPIC, NO_AMQP, { key: queue, headers: { 'amqp.queues': JSON.stringify([queue]) } })
     : missing;
 }
 
-async function amqpNames(adminUrl: string, kind: 'queues' | 'exchanges'): Promise<string[]> {
+async function amqpNames(api: AdminApi, kind: 'queues' | 'exchanges'): Promise<string[]> {
   for (const names: string[] = []; ; ) {
-    const url = `${adminUrl}/api/v1/amqp/${kind}?limit=${PAGE_ITEMS}&offset=${names.length}`;
-    const response = await fetch(url, { signal: AbortSignal.timeout(30_000) });
+    const url = `${api.url}/api/v1/amqp/${kind}?limit=${PAGE_ITEMS}&offset=${names.length}`;
+    const response = await fetch(url, { headers: api.headers, signal: AbortSignal.timeout(30_000) });
     const { items = [] } = (await response.json()) as { items?: { name: string }[] };
     names.push(...items.map(({ name }) => name));
     if (items.length < PAGE_ITEMS) return names;

@@ -60,7 +60,7 @@ export async function injectLinkFault(run: Run, kind: LinkScenario, lengthMs: nu
 export async function injectProgramFault(run: Run, kind: ProgramScenario, choice: number): Promise<void> {
   const { program, history } = run;
   if (kind === 'kill-program' && history.hasConsumer)
-    await prepareTraces(run.cluster.node(1).adminUrl, run.load.destination.topic.name);
+    await prepareTraces(run.adminApis[0], run.load.destination.topic.name);
   const busy = await nextDelivery(run);
   const turn = history.faults.filter((fault) => fault.kind === kind).length % HANDLER_MS_MAX.length;
   await run.sleep(1 + (choice % (HANDLER_MS_MAX[turn] as number)));

@@ -62,9 +62,9 @@ export class ProcessGroup {
   }
 }
 
-/** Runs a shell command and returns its output. Rejects with the rest of a sentence that begins with the command's name. */
+/** Runs a command and returns its output. Rejects with the rest of a sentence that begins with the command's name. */
 export async function runCommand(
-  command: string,
+  command: string | readonly string[],
   environment: Environment,
   timeoutMs: number,
   signal: AbortSignal | undefined,

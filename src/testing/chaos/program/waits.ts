@@ -35,7 +35,7 @@ export function reportExit({ history, options }: Pick<Stage, 'history' | 'option
 }
 
 export async function waitForDestination(stage: Stage, mqttTopic: string): Promise<Destination | undefined> {
-  const { client, cluster, options, history, traffic, program } = stage;
+  const { client, options, history, traffic, program } = stage;
   let connectedAtMs: number | undefined;
   for (; !history.isCutShort; await stage.sleep(250)) {
     if (traffic.latest.responseMs >= 0) connectedAtMs ??= history.elapsedMs;
@@ -44,9 +44,7 @@ export async function waitForDestination(stage: Stage, mqttTopic: string): Promi
     const isUnready = options.waitsForReady && program?.running && !program.isReady;
     const found = isUnready
       ? 'the program printed no "ready" line'
-      : await findDestination(client, cluster.node(1).adminUrl, options, mqttTopic).catch(
-          (error: Error) => error.message,
-        );
+      : await findDestination(client, stage.adminApis[0], options, mqttTopic).catch((error: Error) => error.message);
     stage.waiting(typeof found === 'string' ? `because ${found}` : '');
     if (typeof found !== 'string') return found;
     const limitMs =
@@ -224,15 +222,14 @@ async function owingRecipients({ trace, options }: Run, missing: readonly string
   return [...new Set(owing.map(({ kind, name }) => `${kind} ${name} has unfinished messages`))];
 }
 
-async function backlogOf({ load, cluster, client, options }: Run, ids: readonly string[]): Promise<Backlog> {
+async function backlogOf({ load, adminApis, client, options }: Run, ids: readonly string[]): Promise<Backlog> {
   const { topic } = load.destination;
   const highest = topic.partitions.map(() => -1);
   for (const id of ids) {
     const { partition = 0, offset = -1 } = load.placeOf(id) ?? {};
     highest[partition] = Math.max(highest[partition] ?? -1, offset);
   }
-  const adminUrls = cluster.nodes.map(({ adminUrl }) => adminUrl);
-  const backlog = await readBacklog(client, adminUrls, topic, highest, AbortSignal.timeout(STALL_MS_MAX));
+  const backlog = await readBacklog(client, adminApis, topic, highest, AbortSignal.timeout(STALL_MS_MAX));
   const isHeld = backlog.holders.length > 0;
   return options.testsPlugin && !isHeld ? { ...backlog, holders: await pluginHolders(client, options) } : backlog;
 }

@@ -1,7 +1,9 @@
 /** Finds the messages that the cluster will still deliver, which a chaos run must not call lost. */
+
 import type { Client } from '../../../client/index.ts';
 import type { QueueReport } from '../../../model/queues/queue.ts';
 import type { Topic } from '../../../model/topics/topic.ts';
+import type { AdminApi } from '../accounts.ts';
 
 export interface Backlog {
   /** Such as `queue work has 3 leased messages`. Empty if nothing will be delivered. */
@@ -18,7 +20,7 @@ const RETRY_TOPIC = /\.retry$|^\.RETRY\./;
 /** @param missing for each partition of the topic, the highest offset that is not processed yet, or -1. */
 export async function readBacklog(
   client: Client,
-  adminUrls: readonly string[],
+  apis: readonly AdminApi[],
   topic: Topic,
   missing: readonly number[],
   signal: AbortSignal,
@@ -27,7 +29,7 @@ export async function readBacklog(
   const groups = await groupHolders(client, topic, missing, signal);
   const scheduled = await client.admin().scheduled.count({ signal });
   const { queues } = await client.call({ call: 'listQueues' }, { signal });
-  const others = (await Promise.all(adminUrls.map((url) => busyQueues(url, signal))))
+  const others = (await Promise.all(apis.map((api) => busyQueues(api, signal))))
     .flat()
     .filter((name) => !queues.some(({ queue }) => queue.name === name));
   const retries = await groupHolders(client, topic, [], signal);
@@ -46,9 +48,9 @@ export async function readBacklog(
 }
 
 /** Only the metrics cover the queues of all protocols. */
-async function busyQueues(adminUrl: string, signal: AbortSignal): Promise<string[]> {
-  const response = await fetch(`${adminUrl}/metrics`, { signal });
-  if (!response.ok) throw new Error(`${adminUrl}/metrics responded with status ${response.status}`);
+async function busyQueues({ url, headers }: AdminApi, signal: AbortSignal): Promise<string[]> {
+  const response = await fetch(`${url}/metrics`, { headers, signal });
+  if (!response.ok) throw new Error(`${url}/metrics responded with status ${response.status}`);
   const busy = /^callboard_queue_(?:pending|leased)_messages\{.*queue="((?:[^"\\]|\\.)*)".*\} [1-9]/gm;
   return [...(await response.text()).matchAll(busy)].map(([, name]) => name as string);
 }

@@ -1,5 +1,7 @@
 /** Asks the broker what it has done with a message, as `callboard trace` does. */
+
 import type { Recipient, Whereabouts } from '../../../model/queues/trace.ts';
+import type { AdminApi } from '../accounts.ts';
 import type { Place } from '../messages/load.ts';
 
 export interface Trace {
@@ -14,12 +16,12 @@ export const isOwed = ({ state }: Whereabouts): boolean => ['waiting', 'delayed'
 
 /** Undefined if the broker cannot tell at the moment. */
 export async function recipientsOf(
-  adminUrl: string,
+  api: AdminApi,
   { topic, partition, offset }: Place,
 ): Promise<Trace['recipients'] | undefined> {
-  const url = `${adminUrl}/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=${partition}&offset=${offset}`;
+  const url = `${api.url}/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=${partition}&offset=${offset}`;
   try {
-    const response = await fetch(url, { signal: AbortSignal.timeout(TRACE_MS_MAX) });
+    const response = await fetch(url, { headers: api.headers, signal: AbortSignal.timeout(TRACE_MS_MAX) });
     const { items: [item] = [] } = (await response.json()) as {
       items?: (Pick<Trace, 'recipients'> & { complete: boolean })[];
     };
@@ -30,9 +32,9 @@ export async function recipientsOf(
 }
 
 /** A node loads its admin API on first use, which would keep a frozen process waiting. */
-export async function prepareTraces(adminUrl: string, topic: string): Promise<void> {
-  const url = `${adminUrl}/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=0&offset=0`;
-  await (await fetch(url, { signal: AbortSignal.timeout(LOAD_MS_MAX) })).arrayBuffer();
+export async function prepareTraces(api: AdminApi, topic: string): Promise<void> {
+  const url = `${api.url}/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=0&offset=0`;
+  await (await fetch(url, { headers: api.headers, signal: AbortSignal.timeout(LOAD_MS_MAX) })).arrayBuffer();
 }
 
 /** Up to `count` items, evenly spread from the first to the last. */
