@@ -99,9 +99,9 @@ test.serial('only the owning app asks, lists and repairs actors, and sees their 
   await t.throwsAsync(ask(shop.client, 'carts', 'b', { to: 'rival.secrets' }));
   t.like(await shop.client.admin().listPlugins(), { length: 1, 0: { name: 'carts', app: 'shop' } });
   t.like(await shop.http('GET /plugins/carts/actors?prefix=a'), { items: [{ key: 'a' }] });
-  await shop.http('DELETE /plugins/carts/actors/a');
+  await shop.client.actors('carts').delete('a');
   t.is(await ask(shop.client, 'carts', 'a'), '1');
-  t.like(await shop.http('GET /topics/plugin.carts.dlq/dead-letters'), { items: { length: 1 } });
+  t.like(await shop.http('GET /dead-letters/plugin.carts/messages'), { items: { length: 1 } });
   await until(async () => (await textsOf(shop.client, 'plugin.carts.log')).join().includes('hello from a'));
 
   const denied = { code: /DENIED/ };
@@ -116,7 +116,7 @@ test.serial('only the owning app asks, lists and repairs actors, and sees their 
 
 test.serial('another app gets the data of actors only if it adopts them', async (t) => {
   const heir = await create('heir');
-  t.like(await operator.addPlugin('carts.ts', { again: true }), [{ app: 'shop' }]);
+  t.like(await operator.addPlugin('carts.ts'), [{ app: 'shop' }]);
   await t.throwsAsync(admin.http('DELETE /apps/shop'), { message: /the actors carts belong to app shop/ });
   await operator.changePlugin('carts', 'remove');
   await t.throwsAsync(operator.addPlugin('carts.ts', {}, { app: 'heir' }), { message: /belong to app shop.*--adopt/ });
@@ -178,10 +178,10 @@ test.serial(
     await t.throwsAsync(tiny.send('a', 'x'), { code: 'QUEUE_FULL' });
     await operator.changePlugin('tiny', 'enable');
     await until(async () => (await tiny.state('a'))?.state.count === 30);
-    await small.http('DELETE /plugins/tiny/actors/a');
+    await tiny.delete('a');
     t.falsy(await tiny.state('a'));
 
-    await small.client.admin().deleteRecords(topic, [{ partition: 0, offset: 30 }], { final: true });
+    await small.client.admin().emptyTopic(topic, { final: true });
     await until(async () => !(await small.http('GET /apps/small')).full);
     await until(() => ask(small.client, 'tiny', 'a').catch(() => false));
   },

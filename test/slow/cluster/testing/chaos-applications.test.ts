@@ -36,19 +36,26 @@ const ACTORS = `export default { name: 'bank', actors: { initial: () => 0, recei
 } } };`;
 writeFileSync(join(folder, 'bank.mjs'), ACTORS);
 
-test.serial('keyed actors pass without a program, and the check reads their state', async (t) => {
+test.serial('keyed actors pass as an app of an applied file, and the check reads their state', async (t) => {
+  writeFileSync(
+    join(folder, 'production.yaml'),
+    `users: [{ name: bank, password: a-long-enough-password }]
+apps: [{ name: bank, produce: [out] }]`,
+  );
   const report = await run(
     t,
     0,
     ...[
       '--plugins=bank.mjs',
+      '--apply=production.yaml',
+      '--app=bank',
       '--topic=plugin.bank.inbox',
       '--key=account-{{id}}',
       '--output-topic=out',
       '--exactly-once',
     ],
     '--scenario=kill-plugin,kill-leader',
-    `--check="${process.execPath}" "${BIN}" actor state bank total --json`,
+    `--check=CALLBOARD_USER=bank CALLBOARD_PASSWORD=a-long-enough-password "${process.execPath}" "${BIN}" actor state bank total --json`,
   );
   t.like(report.faults, [{ kind: 'kill-plugin' }, { kind: 'kill-leader' }]);
   t.is(JSON.parse(report.check?.output.join('') ?? '').state, report.acknowledged);
