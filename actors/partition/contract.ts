@@ -296,7 +296,7 @@ export type PartitionConfiguration =
 export interface Reclaim {
   readonly type: 'reclaim';
   /** Set if it comes from the controller instead, because the topic's app is near its limit or at it. */
-  readonly forApp?: { readonly isFull: boolean; readonly isMqtt: boolean };
+  readonly forApp?: { readonly isFull: boolean; readonly isMqtt: boolean; readonly isRepartition?: boolean };
 }
 
 /** The client-visible identity of a partition. Internal logs have none. */

@@ -147,6 +147,15 @@ export type AppCharge = { readonly throttleMs: number; readonly bytesPerSecond: 
 /** The app to which keyed actors belong, if any. */
 export type OwnerChange = Readonly<Record<'before' | 'after', string | undefined>>;
 
+export interface ActorAccess {
+  /** The plugin's name. Undefined if it has no keyed actors, and so has all rights. */
+  readonly actors: string | undefined;
+  readonly action: 'read' | 'write';
+  readonly topics: readonly string[];
+  /** Default: the app to which the actors belong now, if any. */
+  readonly app?: string;
+}
+
 /** Everything but `pluginNotice` gets a `pluginResult`. */
 export type PluginGatewayRequest =
   | { readonly type: 'pluginNotice'; readonly call: PluginCall }
@@ -165,27 +174,12 @@ export type PluginGatewayRequest =
       | { readonly type: 'liveNodes' | 'allNodes' }
       /** → `NodeId`; this node if there is no leader. */
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
-      /**
-       * Charges the produce rate of the topic's app, if it has one → {@link AppCharge}. If keyed actors have written, their
-       * own app pays, and the write is recorded as a use of the topic.
-       */
-      | {
-          readonly type: 'chargeApp';
-          readonly topic: string;
-          readonly amount: number;
-          readonly messages: number;
-          readonly actors: string | undefined;
-        }
+      /** Charges the produce rate of the writing actors' app, or else of the topic's → {@link AppCharge}. */
+      | ({ readonly type: 'chargeApp'; readonly topic: string; readonly amount: number } & Pick<ActorAccess, 'actors'>)
       /** → {@link OwnerChange}, which the caller stores. */
       | ({ readonly type: 'chooseOwner'; readonly plugin: string } & OwnerChoice)
-      /** → `[topic, Fault]` for each topic that the rights of `app`, by default the actors' own, do not cover. */
-      | {
-          readonly type: 'denyActors';
-          readonly plugin: string;
-          readonly app?: string;
-          readonly action: 'read' | 'write';
-          readonly topics: readonly string[];
-        }
+      /** → `[topic, Fault]` for each topic that the app's rights do not cover. */
+      | ({ readonly type: 'denyActors' } & ActorAccess)
       /** → those of the topics that have a schema, or may have an interceptor. */
       | { readonly type: 'checkedTopics'; readonly topics: readonly string[] }
       /** → `[PartitionId, Fault][]` for those of the partitions that would refuse a write now. */

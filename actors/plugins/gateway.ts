@@ -7,9 +7,7 @@ import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/a
 import type { Refused } from '../../runtime/ask.ts';
 import { unreachable } from '../../src/base/assert.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
-import type { Authorizer } from '../../src/model/access/access.ts';
 import type { Sample } from '../../src/model/activity/metrics.ts';
-import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import { appOfTopic } from '../../src/model/budgets/app.ts';
 import { USER_MARK } from '../../src/model/budgets/quota.ts';
 import { ownerOfActors, pluginOfName } from '../../src/model/components/actor-owners.ts';
@@ -22,6 +20,7 @@ import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { askMailbox } from '../replies/contract.ts';
+import type { RequestContext } from '../requests/request-context.ts';
 import { findRefusals } from '../transactions/batch-check.ts';
 import { type TransactionsRequest, type TransactionsResponse, transactionsAddress } from '../transactions/contract.ts';
 import { mayLogCommits } from './commit-format.ts';
@@ -35,7 +34,6 @@ import type {
   PluginWork,
 } from './contract.ts';
 import { chooseOwner, denyActors } from './owners.ts';
-import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
 type Ready = { readonly type: 'ready'; readonly request: number };
@@ -50,12 +48,7 @@ const FORWARD_MS_MAX = 25_000;
 const NO_BYTES = new Uint8Array(0);
 
 type GatewayInit = WithMetadata & {
-  readonly requests: {
-    readonly facts: { readonly cluster: string };
-    readonly plugins?: ShardPlugins | undefined;
-    readonly security: Authorizer;
-    readonly activity?: ShardActivity | undefined;
-  };
+  readonly requests: Pick<RequestContext, 'facts' | 'plugins' | 'security' | 'activity'>;
 };
 
 /** A copy of the records, if they are all that the partition has. */
@@ -70,7 +63,6 @@ class PluginGateway implements Actor<Inbox> {
   readonly #context: Context<Inbox>;
   readonly #metadata: ShardMetadata;
   readonly #requests: GatewayInit['requests'];
-  readonly #plugins: ShardPlugins | undefined;
   readonly #queue: PluginWork[] = [];
   #queuedBytes = 0;
   #report: PluginReport = { samples: [], actors: [] };
@@ -80,7 +72,6 @@ class PluginGateway implements Actor<Inbox> {
   constructor(context: Context<Inbox>, init: GatewayInit) {
     this.#context = context;
     this.#requests = init.requests;
-    this.#plugins = init.requests.plugins;
     this.#metadata = init.metadata;
   }
 
@@ -129,7 +120,7 @@ class PluginGateway implements Actor<Inbox> {
   }
 
   #serve(message: Extract<PluginGatewayRequest, { request: number }>, caller: Caller): void {
-    const metadata = this.#metadata;
+    const [metadata, { facts, plugins, security }] = [this.#metadata, this.#requests];
     switch (message.type) {
       case 'pluginCall':
         this.#enqueue(message.call, message.bytes ?? message.payload ?? NO_BYTES, caller);
@@ -157,7 +148,7 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, ok(this.#report.actors));
         break;
       case 'clusterId':
-        this.#respond(caller, ok(this.#requests.facts.cluster));
+        this.#respond(caller, ok(facts.cluster));
         break;
       case 'allNodes':
       case 'liveNodes': {
@@ -175,10 +166,10 @@ class PluginGateway implements Actor<Inbox> {
         this.#respond(caller, chooseOwner(metadata, message));
         break;
       case 'denyActors':
-        this.#respond(caller, ok(denyActors(metadata, this.#requests.security, message)));
+        this.#respond(caller, ok(denyActors(metadata, security, message)));
         break;
       case 'checkedTopics':
-        this.#respond(caller, ok(message.topics.filter((topic) => this.#plugins?.interceptCall(topic, true))));
+        this.#respond(caller, ok(message.topics.filter((topic) => plugins?.interceptCall(topic, true))));
         break;
       case 'checkLogs':
         findRefusals(this.#context as Context<never>, metadata, message.logs, (refusals) =>
@@ -186,7 +177,7 @@ class PluginGateway implements Actor<Inbox> {
         );
         break;
       case 'findGuards':
-        this.#respond(caller, ok(this.#plugins ? this.#plugins.guardsOf(message.topics) : []));
+        this.#respond(caller, ok(plugins ? plugins.guardsOf(message.topics) : []));
         break;
       case 'leads':
         this.#respond(caller, ok(metadata.leads(message.partition)));
@@ -222,11 +213,12 @@ class PluginGateway implements Actor<Inbox> {
     } else if (caller !== null) this.#respond(caller, failed('OVERLOADED', 'too many calls are waiting for plugins'));
   }
 
-  #chargeApp({ topic, amount: bytes, messages, actors }: Extract<Inbox, { type: 'chargeApp' }>, caller: Caller): void {
+  #chargeApp({ topic, amount: bytes, actors }: Extract<Inbox, { type: 'chargeApp' }>, caller: Caller): void {
     const { documents, quotas, quotaShares } = this.#metadata;
+    // Only some writes are charged, so the use has no rates.
     const target = this.#metadata.topic(topic);
-    if (actors !== undefined && target !== undefined && messages > 0 && pluginOfName(topic) !== actors)
-      this.#requests.activity?.produced(groupOfPlugin(actors), 'native', target.id, messages, bytes);
+    if (actors !== undefined && target !== undefined && pluginOfName(topic) !== actors)
+      this.#requests.activity?.produced(groupOfPlugin(actors), 'native', target.id, 0, 0);
     const app = ownerOfActors(documents, actors) ?? appOfTopic(documents, topic)?.name;
     const rate = app === undefined ? undefined : quotas.rateOfUser(app, 'produce');
     if (rate === undefined) this.#respond(caller, ok(null));

@@ -35,17 +35,12 @@ export function chooseOwner(metadata: ShardMetadata, request: Request<'chooseOwn
 
 /** Writing to a missing topic creates it, which needs that right too. */
 export function denyActors(metadata: ShardMetadata, security: Authorizer, request: Request<'denyActors'>) {
-  const { plugin, action, topics, app = ownerOfActors(metadata.documents, plugin) } = request;
+  const { actors, action, topics, app = ownerOfActors(metadata.documents, actors) } = request;
   if (app === undefined) return [];
-  const user = accountOf(app);
   return topics.flatMap((topic): [string, Fault][] => {
-    const creates = action === 'write' && metadata.topic(topic) === undefined;
-    const denied = denyIndirect(security, user, [
-      onTopic(action, topic),
-      ...(creates ? [onTopic('create', topic)] : []),
-    ]);
-    return denied
-      ? [[topic, fault('TOPIC_DENIED', `the actors ${plugin} belong to app ${app}: ${denied.message}`)]]
-      : [];
+    const rights = [onTopic(action, topic)];
+    if (action === 'write' && metadata.topic(topic) === undefined) rights.push(onTopic('create', topic));
+    const reason = denyIndirect(security, accountOf(app), rights)?.message;
+    return reason ? [[topic, fault('TOPIC_DENIED', `the actors ${actors} belong to app ${app}: ${reason}`)]] : [];
   });
 }

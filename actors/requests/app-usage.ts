@@ -123,7 +123,12 @@ function reclaimIfDue(
   send: (log: PartitionId, message: Reclaim) => void,
 ): void {
   if (bytes === 0 || !reachesLimit(app, 2 * storedBytes)) return;
-  const forApp = { isFull: reachesLimit(app, storedBytes), isMqtt: topic.name === mqttTopicOf(app.name) };
+  const isRepartition = /^plugin\.[\w-]+\.repartition$/.test(topic.name);
+  const forApp = {
+    isFull: reachesLimit(app, storedBytes),
+    isMqtt: topic.name === mqttTopicOf(app.name),
+    isRepartition,
+  };
   for (const log of topic.partitions) send(log, { type: 'reclaim', forApp });
 }
 

@@ -1,28 +1,20 @@
 /** Asks the broker about the app to which a plugin's keyed actors belong. */
-import type { OwnerChange } from '../../actors/plugins/contract.ts';
+import type { ActorAccess, OwnerChange } from '../../actors/plugins/contract.ts';
 import { CallboardError } from '../client/errors.ts';
 import { AUTH_NAMESPACE } from '../model/access/access.ts';
 import { ownerKey, pluginOfName } from '../model/components/actor-owners.ts';
 import type { Fault } from '../model/faults.ts';
 import type { Broker } from './broker.ts';
 
-interface Access {
-  readonly plugin: string;
-  readonly action: 'read' | 'write';
-  readonly topics: readonly string[];
-  /** Default: the app to which the actors belong now, if any. */
-  readonly app?: string;
-}
-
 /** The refusal for each of the topics that the app's rights do not cover. The actors' own topics need no right. */
-export async function denialsOf(broker: Broker, access: Access): Promise<Map<string, Fault>> {
-  const topics = [...new Set(access.topics)].filter((topic) => pluginOfName(topic) !== access.plugin);
-  if (topics.length === 0) return new Map();
+export async function denialsOf(broker: Broker, access: ActorAccess): Promise<Map<string, Fault>> {
+  const topics = [...new Set(access.topics)].filter((topic) => pluginOfName(topic) !== access.actors);
+  if (access.actors === undefined || topics.length === 0) return new Map();
   return new Map(await broker.gateway<[string, Fault][]>({ type: 'denyActors', ...access, topics }));
 }
 
 /** @throws CallboardError TOPIC_DENIED */
-export async function requireAccess(broker: Broker, access: Access): Promise<void> {
+export async function requireAccess(broker: Broker, access: ActorAccess): Promise<void> {
   const [denied] = (await denialsOf(broker, access)).values();
   if (denied !== undefined) throw CallboardError.from(denied);
 }

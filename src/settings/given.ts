@@ -1,4 +1,5 @@
 /** The type of the settings that a program passes to a node. */
+import type { ConfiguredPlugin } from './plugins.ts';
 import type { Settings } from './settings.ts';
 
 export const LIST_SETTINGS = [
@@ -25,7 +26,7 @@ export const LIST_SETTINGS = [
   'plugins',
 ] as const satisfies readonly (keyof Settings)[];
 
-type Item<Key> = Key extends 'plugins' ? string | { readonly file: string; readonly options?: object } : string;
+type Item<Key> = Key extends 'plugins' ? string | ConfiguredPlugin : string;
 
 /** A list may be an array, or text with commas. */
 export type GivenSettings = {

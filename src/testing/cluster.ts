@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Settings } from '../settings/settings.ts';
 import { flipBit, largestSegment } from './disk-damage.ts';
-import { type freePorts, portsIn } from './free-ports.ts';
+import { portsIn } from './free-ports.ts';
 import { NO_FAULTS } from './injected-faults.ts';
 import { TestNode } from './test-node.ts';
 
@@ -14,7 +14,7 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** Settings of every node, or of the node with the given id. A `*.port` of 0 becomes a free port that survives restarts. */
   readonly settings?: Partial<Settings> | ((node: number) => Partial<Settings>);
-  /** The first and the last port that the nodes may get. No other cluster may use the range at the same time. Default: ports between 10200 and 19359. */
+  /** The first and the last port that the nodes may get. No other cluster may use the range at the same time. */
   readonly ports?: readonly [first: number, last: number] | undefined;
   /** The first {@link TestNode.checkout} of every node. */
   readonly checkout?: string | undefined;
@@ -27,15 +27,10 @@ export interface ClusterOptions {
  * await cluster.kill(1);
  * await cluster.stop();
  */
-export async function startCluster({
-  nodes = 3,
-  settings = {},
-  checkout,
-  ports,
-}: ClusterOptions = {}): Promise<TestCluster> {
+export async function startCluster({ nodes = 3, ...options }: ClusterOptions = {}): Promise<TestCluster> {
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9) throw new RangeError(`nodes is ${nodes}; expected 1 to 9`);
-  const takePorts = portsIn(ports);
-  const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'callboard-cluster-')), settings, checkout, takePorts);
+  portsIn(options.ports);
+  const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'callboard-cluster-')), options);
   try {
     await cluster.addNodes(nodes);
     return cluster;
@@ -51,17 +46,12 @@ export class TestCluster {
   readonly #folder: string;
   readonly #settings: NonNullable<ClusterOptions['settings']>;
   readonly #checkout: string | undefined;
-  readonly #takePorts: typeof freePorts;
+  readonly #takePorts: (count?: number) => Promise<number>;
   readonly #name = randomUUID();
   readonly #backedUp = new Set<number>();
 
-  constructor(
-    folder: string,
-    settings: NonNullable<ClusterOptions['settings']>,
-    checkout?: string,
-    takePorts = portsIn(undefined),
-  ) {
-    this.#takePorts = takePorts;
+  constructor(folder: string, { settings = {}, checkout, ports }: ClusterOptions) {
+    this.#takePorts = portsIn(ports);
     this.#checkout = checkout;
     this.#folder = folder;
     this.#settings = settings;

@@ -1,9 +1,6 @@
 /** What the limit on an app's stored bytes means for one of its partitions. */
-
 import { appOfTopic, mqttTopicOf, ownersVersion } from '../../../src/model/budgets/app.ts';
 import { fullAppRefusal } from '../../../src/model/budgets/app-storage.ts';
-import { pluginOfName } from '../../../src/model/components/actor-owners.ts';
-import { actorTopicsOf } from '../../../src/model/components/keyed-actors.ts';
 import type { Fault } from '../../../src/model/faults.ts';
 import { KIB } from '../../../src/model/limits.ts';
 import type { ShardMetadata } from '../../../src/model/metadata/shared-metadata.ts';
@@ -18,7 +15,6 @@ export class AppLimit {
   #version = 0;
   #refusal: Fault | null = null;
   #isMqtt = false;
-  #isRepartition = false;
   /** The limit, divided by the topic's partitions. */
   #bytesMax = Number.POSITIVE_INFINITY;
 
@@ -37,12 +33,6 @@ export class AppLimit {
   get isMqtt(): boolean {
     this.#refresh();
     return this.#isMqtt;
-  }
-
-  /** Whether the topic has the copies of the messages for the app's keyed actors, which the app cannot delete itself. */
-  get isRepartition(): boolean {
-    this.#refresh();
-    return this.#isRepartition;
   }
 
   /** Space is freed in whole segments, so those of the topics that the broker has made for the app are a fraction of its limit. */
@@ -72,7 +62,6 @@ export class AppLimit {
     this.#version = version;
     this.#refusal = fullAppRefusal(documents, topic.name);
     this.#isMqtt = app !== undefined && topic.name === mqttTopicOf(app.name);
-    this.#isRepartition = topic.name === actorTopicsOf(pluginOfName(topic.name) ?? '').repartition;
     this.#bytesMax = (app?.storedBytesMax ?? Number.POSITIVE_INFINITY) / topic.partitions.length;
   }
 }

@@ -253,8 +253,7 @@ export class PartitionMaintenance {
     if (forApp === undefined) writer.dropSpare();
     rollToReclaim(log, log.logStartOffset, this.#context.now(), forApp?.isFull);
     this.#retainThroughFlush();
-    const isBrokersForApp = forApp && (forApp.isMqtt || this.#appLimit.isRepartition);
-    if (this.expires && yieldsConsumed(log, isBrokersForApp) && !this.#keepsRecords)
+    if (this.expires && yieldsConsumed(log, forApp?.isMqtt || forApp?.isRepartition) && !this.#keepsRecords)
       this.unconsumed?.requestEarly(forApp?.isFull, forApp && this.#appLimit.guestBytesMax(forApp.isFull));
   }
 

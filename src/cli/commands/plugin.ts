@@ -39,10 +39,7 @@ export function pluginCommand(context: CommandContext): Command {
       self
         .argument('<file>', 'the name of a .ts or .js file in plugin.folder')
         .option('--options <json>', 'a JSON object, or @FILE for a local file that has one', '{}')
-        .option(
-          '--app <name>',
-          "run its keyed actors with this app's rights and limits (default: the app that they have)",
-        )
+        .option('--app <name>', 'the app whose rights and limits its keyed actors get (default: their present one)')
         .option('--adopt', 'let the app take over the topics that the actors already have');
     else if (action !== 'list') self.argument('<name>', "the plugin's name");
     if (action === 'remove') {
@@ -98,35 +95,20 @@ function pluginsText(plugins: readonly PluginStatus[]): string {
   const hasActors = plugins.some(({ version }) => version !== undefined);
   const hasApps = plugins.some(({ app }) => app !== undefined);
   const rows = table(
-    plugins.map(
-      ({
-        name,
-        app,
-        node,
-        state,
-        restarts,
-        memoryBytes,
-        intercepts,
-        consumes,
-        partitions,
-        version,
-        digest,
-        lastError,
-      }) => ({
-        name,
-        ...(hasApps && { app: app ?? '-' }),
-        node,
-        state,
-        restarts,
-        memory: `${Math.round(memoryBytes / MIB)} MiB`,
-        intercepts: intercepts.join() || '-',
-        consumes: consumes.join() || '-',
-        partitions: (consumes.length > 0 ? partitions : undefined) ?? '-',
-        ...(hasActors && { version: version ?? '-' }),
-        digest: digest ?? '-',
-        'last error': lastError || '-',
-      }),
-    ),
+    plugins.map(({ name, app, node, state, restarts, intercepts, consumes, ...plugin }) => ({
+      name,
+      ...(hasApps && { app: app ?? '-' }),
+      node,
+      state,
+      restarts,
+      memory: `${Math.round(plugin.memoryBytes / MIB)} MiB`,
+      intercepts: intercepts.join() || '-',
+      consumes: consumes.join() || '-',
+      partitions: consumes.length > 0 ? plugin.partitions : '-',
+      ...(hasActors && { version: plugin.version ?? '-' }),
+      digest: plugin.digest ?? '-',
+      'last error': plugin.lastError || '-',
+    })),
   );
   const loaded = plugins.filter(({ digest, state }) => digest !== undefined && state !== 'disabled');
   const mismatches = loaded

@@ -36,5 +36,6 @@ export function ownerRules(app: string, plugin: string): AclRule[] {
     { ...rule, action: 'read', name: `${group}.state` },
     { ...rule, action: 'describe', name: `${group}.` },
     { ...rule, action: 'all', type: 'group', name: group, prefix: false },
+    { ...rule, action: 'all', type: 'group', name: `${group}.` },
   ];
 }

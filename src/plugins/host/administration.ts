@@ -129,8 +129,8 @@ export class PluginAdministration {
     if (declaration?.kind !== 'actors')
       throw invalid(`the topics plugin.${plugin}.* belong to the keyed actors of app ${app}; delete them first`);
     const topics = consumes.map((pattern) => pattern.replace(/\*$/, ''));
-    await requireAccess(this.#broker, { plugin, app, action: 'read', topics });
-    await requireAccess(this.#broker, { plugin, app, action: 'write', topics: [declaration.deadLetterTopic] });
+    await requireAccess(this.#broker, { actors: plugin, app, action: 'read', topics });
+    await requireAccess(this.#broker, { actors: plugin, app, action: 'write', topics: [declaration.deadLetterTopic] });
     return owner;
   }
 

@@ -67,12 +67,12 @@ export class Watermark {
   }
 
   async #advance(): Promise<void> {
-    const { clock, broker, name: plugin } = this.#tools;
+    const { clock, broker, name: actors } = this.#tools;
     const now = clock.monotonic();
     this.#sources ??= this.#listSources();
     const all = await this.#sources;
     // A topic that the actors' app may not read would hold back every alarm.
-    const denied = await denialsOf(broker, { plugin, action: 'read', topics: all.map(({ topic }) => topic.name) });
+    const denied = await denialsOf(broker, { actors, action: 'read', topics: all.map(({ topic }) => topic.name) });
     const sources = all.filter(({ topic }) => !denied.has(topic.name));
     this.sourceCount = sources.length;
     this.#note ??= { at: now, ends: await this.#endsOf(sources) };

@@ -127,7 +127,7 @@ export class Commit {
     const { producer, epoch } = this.#writer;
     const bytes = buildBatch(records, { producerId: id(producer), producerEpoch: id(epoch), baseSequence }, flags);
     if (settings.timestamps === 'append') stampTime(bytes, brokerNow(), crc32c);
-    this.#tools.publisher.charge(name, bytes.length, records.length);
+    this.#tools.publisher.charge(name, bytes.length);
     return bytes;
   }
 

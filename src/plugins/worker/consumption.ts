@@ -104,8 +104,7 @@ export class Consumption implements TailedSource {
   /** @throws if the plugin's keyed actors belong to an app that may not read the topic. */
   async checkRead(topic: string): Promise<void> {
     const { broker, plan } = this.tools;
-    if (plan.actors)
-      await requireAccess(broker, { plugin: pluginOfGroup(plan.group), action: 'read', topics: [topic] });
+    await requireAccess(broker, { actors: plan.actors && pluginOfGroup(plan.group), action: 'read', topics: [topic] });
   }
 
   /** Frees the stores of the partitions that have moved to another node. */

@@ -37,7 +37,7 @@ export async function deadLettersOf(
   deliveries = 1,
 ): Promise<OutgoingMessage[]> {
   const topic = plan.deadLetterTopic;
-  if (plan.actors) await requireAccess(broker, { plugin: pluginOfGroup(plan.group), action: 'write', topics: [topic] });
+  await requireAccess(broker, { actors: plan.actors && pluginOfGroup(plan.group), action: 'write', topics: [topic] });
   const all = [...errors];
   const source = all[0] && (await broker.findTopic(all[0][0].topic));
   const target = await broker.ensureTopic(topic, 1, {

@@ -22,7 +22,7 @@ import { contentBytes, type NewMessage, type PublishOutcome } from '../../model/
 import { checkName, type Topic } from '../../model/topics/topic.ts';
 import { DEAD_LETTER, headerText } from '../../records/properties.ts';
 import { type Broker, faultOf } from '../broker.ts';
-import { denialsOf } from '../owner.ts';
+import { denialsOf, requireAccess } from '../owner.ts';
 import { expect } from './definition.ts';
 import type { TimedContent } from './records.ts';
 
@@ -48,7 +48,8 @@ export interface Output extends TimedContent {
 interface Writer {
   readonly name: string;
   readonly hasInterceptor: boolean;
-  readonly hasActors?: boolean;
+  /** The name again if the plugin has keyed actors, which may belong to an app. */
+  readonly actors?: string | undefined;
   readonly deadLetterTopics: readonly (string | undefined)[];
 }
 
@@ -101,8 +102,8 @@ export class Publisher {
   readonly #pending = new Map<string, Pending>();
   /** The topics whose apps were over their produce rates at the last write. */
   readonly #overRate = new Set<string>();
-  /** The topics that had no produce rate a moment ago, with what has been written to them since. */
-  readonly #unlimited = new Map<string, { bytes: number; messages: number }>();
+  /** The topics that had no produce rate a moment ago. */
+  readonly #unlimited = new Set<string>();
   readonly #writer: Writer;
   #turns = 0;
 
@@ -127,12 +128,6 @@ export class Publisher {
       const guards = await this.#broker.gateway<NamedInterceptor[] | null>({ type: 'findGuards', topics });
       if (guards !== null) return guards.filter(({ name }) => name !== this.#writer.name);
     }
-  }
-
-  /** The refusals that follow from the rights of the app to which keyed actors belong. */
-  async #denials(topics: readonly string[]): Promise<Map<string, Fault>> {
-    const { name: plugin, hasActors } = this.#writer;
-    return hasActors ? denialsOf(this.#broker, { plugin, action: 'write', topics }) : new Map();
   }
 
   #checkBypass({ topic, headers }: Draft, guards: readonly NamedInterceptor[]): Fault | null {
@@ -169,18 +164,16 @@ export class Publisher {
   }
 
   /** Counts bytes that the plugin writes to a topic against the produce rate of its app or the topic's. It does not wait. */
-  charge(topic: string, bytes: number, messages = 0): void {
-    const unreported = this.#unlimited.get(topic);
-    if (unreported === undefined)
-      void this.#charge(topic, bytes, messages).then((throttleMs) => throttleMs > 0 && this.#overRate.add(topic));
-    else Object.assign(unreported, { bytes: unreported.bytes + bytes, messages: unreported.messages + messages });
+  charge(topic: string, bytes: number): void {
+    if (this.#unlimited.has(topic)) return;
+    void this.#charge(topic, bytes).then((throttleMs) => throttleMs > 0 && this.#overRate.add(topic));
   }
 
   /** Waits until the apps to which the plugin has written take more. Call it between batches, where no deadline runs. */
   async whenCharged(signal?: AbortSignal): Promise<void> {
     for (const topic of this.#overRate) {
       for (let throttleMs = THROTTLE_MS_MAX; throttleMs >= THROTTLE_MS_MAX; ) {
-        throttleMs = await this.#charge(topic, 0, 0);
+        throttleMs = await this.#charge(topic, 0);
         await setTimeout(throttleMs, undefined, { signal });
       }
       this.#overRate.delete(topic);
@@ -188,22 +181,13 @@ export class Publisher {
   }
 
   /** Returns the throttle time. The gateway does not answer while its shard restarts. */
-  async #charge(topic: string, amount: number, messages: number): Promise<number> {
-    const actors = this.#writer.hasActors ? this.#writer.name : undefined;
-    const request = { type: 'chargeApp', topic, amount, messages, actors } as const;
+  async #charge(topic: string, amount: number): Promise<number> {
+    const request = { type: 'chargeApp', topic, amount, actors: this.#writer.actors } as const;
     const charge = await this.#broker.gateway<AppCharge>(request).catch(() => null);
     this.batchBytesMax = charge?.bytesPerSecond ?? this.batchBytesMax;
-    if (charge === null && !this.#unlimited.has(topic)) void this.#collectCharges(topic);
+    if (charge === null && this.#unlimited.size < this.#unlimited.add(topic).size)
+      void setTimeout(UNLIMITED_MS, undefined, { ref: false }).then(() => this.#unlimited.delete(topic));
     return charge?.throttleMs ?? 0;
-  }
-
-  async #collectCharges(topic: string): Promise<void> {
-    const unreported = { bytes: 0, messages: 0 };
-    this.#unlimited.set(topic, unreported);
-    await setTimeout(UNLIMITED_MS, undefined, { ref: false });
-    this.#unlimited.delete(topic);
-    if (this.#writer.hasActors && unreported.messages > 0 && !topic.startsWith(`plugin.${this.#writer.name}.`))
-      this.charge(topic, unreported.bytes, unreported.messages);
   }
 
   /** Chooses the partitions. @throws CallboardError if a topic, its schema or an interceptor refuses a message. */
@@ -219,7 +203,8 @@ export class Publisher {
    */
   async prepareEach(drafts: readonly Draft[], spread: number): Promise<(Output | Fault)[]> {
     if (drafts.length === 0) return [];
-    const topics: Map<string, Topic | Fault> = await this.#denials(drafts.map(({ topic }) => topic));
+    const access = { actors: this.#writer.actors, action: 'write', topics: drafts.map(({ topic }) => topic) } as const;
+    const topics: Map<string, Topic | Fault> = await denialsOf(this.#broker, access);
     for (const { topic } of drafts)
       if (!topics.has(topic)) topics.set(topic, await this.#broker.topic(topic).catch(permanentFault));
     const guards = await this.#findGuards([...topics.keys()]);
@@ -266,16 +251,11 @@ export class Publisher {
     return results;
   }
 
-  async #allowedTopic(name: string): Promise<Topic> {
-    const denied = (await this.#denials([name])).get(name);
-    if (denied !== undefined) throw CallboardError.from(denied);
-    return this.#broker.topic(name);
-  }
-
   #open(name: string): Pending {
     const drafts: Draft[] = [];
     const send = async (): Promise<readonly PublishOutcome[]> => {
-      const lookups = Promise.all([this.#allowedTopic(name), this.#findGuards([name])]);
+      const allowed = requireAccess(this.#broker, { actors: this.#writer.actors, action: 'write', topics: [name] });
+      const lookups = Promise.all([allowed.then(() => this.#broker.topic(name)), this.#findGuards([name])]);
       const [{ id }, guards] = await lookups.finally(() => this.#pending.delete(name));
       const refusals = drafts.map((draft) => this.#checkBypass(draft, guards));
       const messages = drafts
@@ -285,7 +265,6 @@ export class Publisher {
       this.charge(
         name,
         messages.reduce((sum, message) => sum + contentBytes(message), 0),
-        messages.length,
       );
       const { outcomes }: BatcherResponse = await this.#broker.ask(batcherAddress(this.#broker.node, 0), {
         type: 'publish',

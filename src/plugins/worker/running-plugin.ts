@@ -87,12 +87,7 @@ export class RunningPlugin {
 
   constructor({ definition, options: own }: Configured, environment: WorkerEnvironment) {
     const { broker, options, log, crash, clock, keeper, announce } = environment;
-    expect(
-      !options.app || !!definition.actors,
-      'app',
-      options.app,
-      'none, because only keyed actors can belong to an app',
-    );
+    if (options.app && !definition.actors) throw new TypeError('only keyed actors can belong to an app');
     this.#definition = definition;
     this.#environment = environment;
     const declaration = declarationOf(definition, options.isBuiltIn === true);
@@ -103,7 +98,7 @@ export class RunningPlugin {
     const publisher = new Publisher(broker, now, {
       name,
       hasInterceptor: definition.intercept !== undefined,
-      hasActors: definition.actors !== undefined,
+      actors: definition.actors && name,
       deadLetterTopics: [plan?.deadLetterTopic, definition.singleton?.deadLetterTopic],
     });
     let decoders: Promise<Decoders> | undefined;

@@ -7,16 +7,12 @@ import { decodeText } from '../../base/text-file.ts';
 import { connect } from '../../client/index.ts';
 import type { TestCluster } from '../cluster.ts';
 
-const COMMAND = fileURLToPath(
-  new URL(`${import.meta.url.endsWith('.ts') ? '' : '../'}../../../bin/callboard.js`, import.meta.url),
-);
+const ROOT = import.meta.url.endsWith('.ts') ? '../../..' : '../../../..';
+export const CALLBOARD = [process.execPath, fileURLToPath(new URL(`${ROOT}/bin/callboard.js`, import.meta.url))];
 /** The run has an administrator of its own, because the file may give `admin` another password. */
 const USER = 'chaos-harness';
 
-export interface Login {
-  readonly user: string;
-  readonly password: string;
-}
+type Login = Readonly<Record<'user' | 'password', string>>;
 
 export const newPassword = (): string => randomBytes(16).toString('hex');
 
@@ -40,22 +36,15 @@ export async function createLogin(cluster: TestCluster): Promise<Login | undefin
   return login;
 }
 
-export const applyCommand = (file: string, adminUrl: string): string[] => [
-  process.execPath,
-  COMMAND,
-  'apply',
-  file,
-  '--admin',
-  adminUrl,
-];
-
-/** The address of a node's admin API, with the headers that a request needs. */
-export interface AdminApi {
-  readonly url: string;
-  readonly headers: Record<string, string>;
-}
+/** Sends a GET request to a node's admin server. */
+export type AdminApi = (path: string, signal: AbortSignal) => Promise<Response>;
 
 export function adminApisOf(cluster: TestCluster, login: Login | undefined) {
   const headers = login ? { authorization: `Basic ${btoa(`${login.user}:${login.password}`)}` } : {};
-  return cluster.nodes.map(({ adminUrl: url }) => ({ url, headers })) as [AdminApi, ...AdminApi[]];
+  const apis = cluster.nodes.map(
+    ({ adminUrl }): AdminApi =>
+      (path, signal) =>
+        fetch(adminUrl + path, { headers, signal }),
+  );
+  return apis as [AdminApi, ...AdminApi[]];
 }

@@ -7,7 +7,7 @@ import { BATCH_BYTES_DEFAULT } from '../../model/limits.ts';
 import type { ChaosOptions, ChaosReport } from '../../model/operations/chaos.ts';
 import type { Settings } from '../../settings/settings.ts';
 import { startCluster, type TestCluster } from '../cluster.ts';
-import { adminApisOf, applyCommand, createLogin } from './accounts.ts';
+import { adminApisOf, CALLBOARD, createLogin } from './accounts.ts';
 import { History, unquoted } from './history.ts';
 import { createTopics, type Destination } from './messages/destination.ts';
 import { Load } from './messages/load.ts';
@@ -132,7 +132,8 @@ async function runProgram(
       options.signal?.throwIfAborted();
       throw new Error(`${title} ${error.message}`);
     });
-  if (options.apply !== undefined) await prepare('apply', applyCommand(options.apply, cluster.node(1).adminUrl));
+  if (options.apply !== undefined)
+    await prepare('apply', [...CALLBOARD, 'apply', options.apply, '--admin', cluster.node(1).adminUrl]);
   if (options.setup !== undefined) await prepare('the setup command', options.setup);
   const mqttTopic = cluster.node(1).settings['mqtt.topic'] ?? 'mqtt';
   await createTopics(client, options, mqttTopic);

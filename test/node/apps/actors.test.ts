@@ -33,7 +33,7 @@ function writeActors(name: string, more = ''): string {
   return `${name}.ts`;
 }
 
-const { admin, create, run, stop } = await appNode(undefined, {
+const { admin, create, logIn, run, stop } = await appNode(undefined, {
   'plugin.folder': folder,
   plugins: [{ file: join(folder, writeActors('configured')), app: 'late' }],
 });
@@ -102,9 +102,13 @@ test.serial('only the owning app asks, lists and repairs actors, and sees their 
   await shop.client.actors('carts').delete('a');
   t.is(await ask(shop.client, 'carts', 'a'), '1');
   t.like(await shop.http('GET /dead-letters/plugin.carts/messages'), { items: { length: 1 } });
+  await grant('shop', 'produce', 'rival.secrets');
+  await operator.createTopic('rival.secrets');
+  await shop.http('POST /dead-letters/plugin.carts/redrive', {});
+  await until(async () => (await shop.client.actors('carts').state('b')) !== undefined);
   await until(async () => (await textsOf(shop.client, 'plugin.carts.log')).join().includes('hello from a'));
 
-  const denied = { code: /DENIED/ };
+  const denied = { message: /has no \w+ right/ };
   await t.throwsAsync(ask(rival.client, 'carts', 'a'), denied);
   await t.throwsAsync(rival.client.admin().listPlugins(), denied);
   for (const suffix of ['state', 'dlq', 'log'])
@@ -121,7 +125,7 @@ test.serial('another app gets the data of actors only if it adopts them', async 
   await operator.changePlugin('carts', 'remove');
   await t.throwsAsync(operator.addPlugin('carts.ts', {}, { app: 'heir' }), { message: /belong to app shop.*--adopt/ });
   await admin.http('DELETE /apps/shop');
-  const namesake = await create('shop');
+  const namesake = await logIn('shop', (await admin.http('POST /apps', { name: 'shop', adopt: true })).password);
   await t.throwsAsync(textsOf(namesake.client, 'plugin.carts.state'), { code: 'TOPIC_DENIED' });
   await t.throwsAsync(operator.addPlugin('carts.ts', {}, { app: 'shop' }), { message: /belong to no app/ });
 
@@ -181,7 +185,7 @@ test.serial(
     await tiny.delete('a');
     t.falsy(await tiny.state('a'));
 
-    await small.client.admin().emptyTopic(topic, { final: true });
+    await small.client.admin().alterTopic(topic, { settings: { retentionMs: 1 }, final: true });
     await until(async () => !(await small.http('GET /apps/small')).full);
     await until(() => ask(small.client, 'tiny', 'a').catch(() => false));
   },

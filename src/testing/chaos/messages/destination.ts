@@ -76,8 +76,8 @@ export async function findDestination(
 
 async function amqpNames(api: AdminApi, kind: 'queues' | 'exchanges'): Promise<string[]> {
   for (const names: string[] = []; ; ) {
-    const url = `${api.url}/api/v1/amqp/${kind}?limit=${PAGE_ITEMS}&offset=${names.length}`;
-    const response = await fetch(url, { headers: api.headers, signal: AbortSignal.timeout(30_000) });
+    const path = `/api/v1/amqp/${kind}?limit=${PAGE_ITEMS}&offset=${names.length}`;
+    const response = await api(path, AbortSignal.timeout(30_000));
     const { items = [] } = (await response.json()) as { items?: { name: string }[] };
     names.push(...items.map(({ name }) => name));
     if (items.length < PAGE_ITEMS) return names;

@@ -48,9 +48,9 @@ export async function readBacklog(
 }
 
 /** Only the metrics cover the queues of all protocols. */
-async function busyQueues({ url, headers }: AdminApi, signal: AbortSignal): Promise<string[]> {
-  const response = await fetch(`${url}/metrics`, { headers, signal });
-  if (!response.ok) throw new Error(`${url}/metrics responded with status ${response.status}`);
+async function busyQueues(api: AdminApi, signal: AbortSignal): Promise<string[]> {
+  const response = await api('/metrics', signal);
+  if (!response.ok) throw new Error(`/metrics responded with status ${response.status}`);
   const busy = /^callboard_queue_(?:pending|leased)_messages\{.*queue="((?:[^"\\]|\\.)*)".*\} [1-9]/gm;
   return [...(await response.text()).matchAll(busy)].map(([, name]) => name as string);
 }

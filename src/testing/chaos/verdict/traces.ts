@@ -19,9 +19,9 @@ export async function recipientsOf(
   api: AdminApi,
   { topic, partition, offset }: Place,
 ): Promise<Trace['recipients'] | undefined> {
-  const url = `${api.url}/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=${partition}&offset=${offset}`;
+  const path = `/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=${partition}&offset=${offset}`;
   try {
-    const response = await fetch(url, { headers: api.headers, signal: AbortSignal.timeout(TRACE_MS_MAX) });
+    const response = await api(path, AbortSignal.timeout(TRACE_MS_MAX));
     const { items: [item] = [] } = (await response.json()) as {
       items?: (Pick<Trace, 'recipients'> & { complete: boolean })[];
     };
@@ -33,8 +33,8 @@ export async function recipientsOf(
 
 /** A node loads its admin API on first use, which would keep a frozen process waiting. */
 export async function prepareTraces(api: AdminApi, topic: string): Promise<void> {
-  const url = `${api.url}/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=0&offset=0`;
-  await (await fetch(url, { headers: api.headers, signal: AbortSignal.timeout(LOAD_MS_MAX) })).arrayBuffer();
+  const path = `/api/v1/topics/${encodeURIComponent(topic)}/trace?partition=0&offset=0`;
+  await (await api(path, AbortSignal.timeout(LOAD_MS_MAX))).arrayBuffer();
 }
 
 /** Up to `count` items, evenly spread from the first to the last. */
