@@ -7,7 +7,9 @@ import type { Actor, Address, Context, Down, Drain, Kind } from '../../runtime/a
 import type { Refused } from '../../runtime/ask.ts';
 import { unreachable } from '../../src/base/assert.ts';
 import { transactionsOf } from '../../src/core/transaction/hash.ts';
+import type { Authorizer } from '../../src/model/access/access.ts';
 import type { Sample } from '../../src/model/activity/metrics.ts';
+import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import { appOfTopic } from '../../src/model/budgets/app.ts';
 import { USER_MARK } from '../../src/model/budgets/quota.ts';
 import { ownerOfActors, pluginOfName } from '../../src/model/components/actor-owners.ts';
@@ -20,7 +22,6 @@ import { leaderAddress, type WithMetadata } from '../messaging/leaders.ts';
 import { reportUsage } from '../messaging/pacer.ts';
 import { type PartitionRequest, type PartitionResponse, partitionAddress } from '../partition/contract.ts';
 import { askMailbox } from '../replies/contract.ts';
-import type { RequestContext } from '../requests/request-context.ts';
 import { findRefusals } from '../transactions/batch-check.ts';
 import { type TransactionsRequest, type TransactionsResponse, transactionsAddress } from '../transactions/contract.ts';
 import { mayLogCommits } from './commit-format.ts';
@@ -34,6 +35,7 @@ import type {
   PluginWork,
 } from './contract.ts';
 import { chooseOwner, denyActors } from './owners.ts';
+import type { ShardPlugins } from './shard-plugins.ts';
 import { TopicEvents, type TopicEventsMessage } from './topic-events.ts';
 
 type Ready = { readonly type: 'ready'; readonly request: number };
@@ -48,7 +50,12 @@ const FORWARD_MS_MAX = 25_000;
 const NO_BYTES = new Uint8Array(0);
 
 type GatewayInit = WithMetadata & {
-  readonly requests: Pick<RequestContext, 'facts' | 'plugins' | 'security' | 'activity'>;
+  readonly requests: {
+    readonly facts: { readonly cluster: string };
+    readonly plugins?: ShardPlugins | undefined;
+    readonly security: Authorizer;
+    readonly activity?: ShardActivity | undefined;
+  };
 };
 
 /** A copy of the records, if they are all that the partition has. */
