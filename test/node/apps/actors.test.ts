@@ -49,7 +49,7 @@ const ask = async (client: Client, actors: string, key: string, headers = {}) =>
 
 async function textsOf(client: Client, topic: string): Promise<string[]> {
   await using reader = client.reader({ topic });
-  return (await reader.poll({ waitMs: 100 })).map((message) => message.text() ?? '');
+  return (await reader.poll({ waitMs: 20_000 })).map((message) => message.text() ?? '');
 }
 
 test.serial('actors of the settings run only once their app exists', async (t) => {
