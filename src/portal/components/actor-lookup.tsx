@@ -173,7 +173,11 @@ function Actor({ plugin, name, onChange }: { plugin: string; name: string; onCha
           The change is refused if the state of {name} has changed since this dialog opened.
         </Action>
         {retry && (
-          <Action label="Skip" title="Skip the failing message" {...previewed('POST', withQuery(path`/plugins/${plugin}/actor/skip`, { key: name }), { after: onChange })}>
+          <Action
+            label="Skip"
+            title="Skip the failing message"
+            {...previewed('POST', withQuery(path`/plugins/${plugin}/actor/skip`, { key: name }), { after: onChange })}
+          >
             The message becomes a dead letter, and {name} goes on with its later messages.
           </Action>
         )}
