@@ -33,7 +33,7 @@ import { useProtocolOf } from './connection/uses.ts';
 import type { ListenerInit } from './listener/listener.ts';
 import { resume } from './messaging/continuation.ts';
 import { catching, runTask, type Task, TaskFailure, wait } from './messaging/task.ts';
-import { type Enforcement, measureApps } from './requests/app-usage.ts';
+import { type Enforcement, measureApps, remoteBytesOfApps } from './requests/app-usage.ts';
 import { GroupReadings } from './requests/group-readings.ts';
 import type { Done } from './requests/request-context.ts';
 import { Requests, type RequestsMessage } from './requests/requests.ts';
@@ -74,8 +74,9 @@ class Monitor implements Actor<Inbox> {
     readings: new Map(),
     reclaim: (log, message) => this.#context.send(this.#requests.context.topics.addressOf(log) as Address, message),
   };
-  /** The stored bytes of each app with a limit, as the controller last measured them through this actor. */
+  /** The stored bytes of apps, as the controller last measured them through this actor for their limits or their totals. */
   #appSizes: readonly (readonly [app: string, bytes: number])[] = [];
+  #isForLimits = false;
   #pending = 0;
 
   constructor(context: Context<Inbox>, init: ListenerInit) {
@@ -107,8 +108,10 @@ class Monitor implements Actor<Inbox> {
   metrics(emit: EmitMetric): void {
     if (!this.#isOnController) this.#appSizes = [];
     const { documents } = this.#init.requests.metadata;
-    for (const [app, bytes] of this.#appSizes)
-      if (findApp(documents, app)?.storedBytesMax) emit('app_stored_bytes', [app], bytes);
+    for (const [name, bytes] of this.#appSizes) {
+      const app = findApp(documents, name);
+      if (app && (app.storedBytesMax !== null) === this.#isForLimits) emit('app_stored_bytes', [name], bytes);
+    }
   }
 
   get #isOnController(): boolean {
@@ -139,6 +142,7 @@ class Monitor implements Actor<Inbox> {
       case 'topicNames':
         return (yield* this.#call({ call: 'topics' })).topics.map(({ name }) => name);
       case 'appUsage':
+      case 'appTotals':
         return yield* this.#measureApps(query);
       case 'clients':
         return this.#clients(query);
@@ -148,13 +152,16 @@ class Monitor implements Actor<Inbox> {
         return this.#useScope((yield* this.#call({ call: 'topics' })).topics);
       case 'unsavedUses':
         return this.#unsavedUses();
+      case 'takeAppTraffic':
+        return activity?.takeAppTraffic();
       case 'idleUsers':
         return (query.among === undefined ? activity?.departedUsers() : activity?.idleAmong(query.among)) ?? [];
       case 'forgetUsers':
         activity?.forgetUsers(query.users);
         return null;
       case 'httpRead':
-        activity?.consumed(query.user, 'http', query.topic, '', query.messages, query.bytes);
+        if (query.topic === undefined) activity?.countForApp(query.user, 'consume', query.messages, query.bytes);
+        else activity?.consumed(query.user, 'http', query.topic, '', query.messages, query.bytes);
         return null;
       case 'httpRefusal':
         activity?.refused(query.user, 'http', query.topic, query.fault);
@@ -293,14 +300,18 @@ class Monitor implements Actor<Inbox> {
     };
   }
 
-  *#measureApps({ names, reclaims }: MonitorQuery & { readonly kind: 'appUsage' }): Task<AppUsage[]> {
+  *#measureApps({ kind, names, reclaims }: Extract<MonitorQuery, { reclaims: boolean }>): Task<AppUsage[]> {
     const { context } = this.#requests;
     const topics = yield* wait<Result<readonly Topic[]>>((done) => context.topics.list(done));
     if (!topics.ok) throw new QueryFailure(topics.fault);
     const enforcement = reclaims ? this.#enforcement : null;
     const usage = yield* wait<AppUsage[]>((done) => measureApps(context, topics.value, names, enforcement, done));
-    if (reclaims) this.#appSizes = usage.map(({ storedBytes }, at) => [names[at] as string, storedBytes]);
-    return usage;
+    this.#isForLimits = reclaims;
+    if (reclaims || kind === 'appTotals')
+      this.#appSizes = usage.map(({ storedBytes }, at) => [names[at] as string, storedBytes]);
+    if (kind === 'appUsage') return usage;
+    const remote = remoteBytesOfApps(context.metadata);
+    return usage.map((one, at) => ({ ...one, storedBytes: one.storedBytes + (remote.get(names[at] as string) ?? 0) }));
   }
 
   #disconnect(name: string, users: ClientQuery['users']): boolean {

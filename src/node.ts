@@ -210,7 +210,7 @@ export async function runNode(settings: Settings, options: RunOptions = {}): Pro
       volume.close();
       return stopReserves().then(saveTime).then(releaseTime).then(opened.release);
     };
-    const folder = { ...opened, volume, release };
+    const folder = { ...opened, volume, fence, release };
     void Promise.race([folder.lost, volume.failed]).then(async (error) => {
       // Writes already fail, so there is nothing to flush.
       await system.stop(0);
@@ -282,7 +282,7 @@ function unflushedError(unfinished: readonly string[]): Error | null {
 }
 
 async function runIn(
-  folder: DataFolder & { readonly volume: VolumeWatch },
+  folder: DataFolder & { readonly volume: VolumeWatch; readonly fence: WriteFence },
   live: LiveSettings,
   system: System,
   guard: MemoryGuard,
@@ -335,6 +335,10 @@ async function runIn(
     remote?.stop();
     throw error;
   });
+  // Apps need logins.
+  const saving = security.enabled ? await import('./node/save-totals.ts') : undefined;
+  const totals =
+    saving && new saving.TotalsSaver(host, join(folder.path, 'app-traffic.json'), folder.fence, ending.signal);
   plugins.start(() => host.connect());
   const uses = new UseSaver(host, plan.startedAt);
   const stopGuard = guard.follow(logger);
@@ -354,9 +358,9 @@ async function runIn(
     return error && (folder.volume.failure ?? error);
   });
   const stop = async (): Promise<void> => {
-    await Promise.all([plugins.stop(), uses.finish()]);
+    await Promise.all([plugins.stop(), uses.finish(), totals?.finish()]);
     remote?.stop();
-    stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX)));
+    stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX, async () => totals?.take({ flush: true }))));
     await ended;
   };
   // A node of a cluster may have to wait for others before it can create topics.

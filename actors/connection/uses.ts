@@ -4,6 +4,7 @@ import { HTTP_CLIENT_ID, type UseProtocol } from '../../src/model/activity/use.t
 import type { Fault } from '../../src/model/faults.ts';
 import type { TopicId } from '../../src/model/ids.ts';
 import { LISTENERS } from '../../src/model/listeners.ts';
+import { valueBytes } from '../../src/model/message.ts';
 import type { QueueRef } from '../../src/model/queues/queue.ts';
 import type { ReceivedPart } from '../../src/requests/calls/named-queues.ts';
 import { type ControlRequest, type Reply, rulesOf } from '../../src/requests/request.ts';
@@ -58,6 +59,14 @@ export function countUses(
       for (const { topic, fault } of reply.parts)
         if (fault === undefined) activity.consumed(user, protocol, topic, request.group);
         else activity.refused(user, protocol, topic, fault);
+      break;
+    // A direct reply passes through no topic.
+    case 'sendReplies':
+      activity.countForApp(user, 'produce', request.messages.length, valueBytes(request.messages));
+      break;
+    case 'takeReplies':
+      if (reply.call === request.call)
+        activity.countForApp(user, 'consume', reply.messages.length, valueBytes(reply.messages));
       break;
     case 'acquire':
       if (reply.call === request.call) countLeased(activity, user, protocol, request.queue, reply);

@@ -3,6 +3,8 @@ import { type AppRecord, appOfTopic, isOutcomeTopic, mqttTopicOf } from '../../s
 import { type AppUsage, reachesLimit, type TopicSizes } from '../../src/model/budgets/app-storage.ts';
 import type { Result } from '../../src/model/faults.ts';
 import type { PartitionId } from '../../src/model/ids.ts';
+import { ARCHIVE_EDITS, ARCHIVE_NAMESPACES, edited, lengthOfLog } from '../../src/model/topics/archive.ts';
+import { parseHead, REMOTE_NAMESPACES } from '../../src/model/topics/remote.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ReplyOf } from '../../src/requests/request.ts';
 import { queueLogsInUse } from '../delivery/in-use.ts';
@@ -95,6 +97,21 @@ export function measureApps(
       }),
     );
   });
+}
+
+/** The bytes in the tier and the archives, by app. The part of an archive that is deleted or a former owner's is left out. */
+export function remoteBytesOfApps({ documents, topic }: RequestContext['metadata']): Map<string, number> {
+  const byApp = new Map<string, number>();
+  for (const document of [REMOTE_NAMESPACES.tier, ...ARCHIVE_NAMESPACES].flatMap((one) => documents.list(one))) {
+    const stored = parseHead(document);
+    const app = appOfTopic(documents, stored.topicName)?.name;
+    if (app === undefined || (stored.kind === 'tier' && topic(stored.topic) === undefined)) continue;
+    const head = stored.kind === 'tier' ? stored : edited(stored, documents.list(ARCHIVE_EDITS));
+    const share =
+      lengthOfLog({ ...head, begin: Math.max(head.begin, head.appFrom ?? 0) }) / (stored.end - stored.begin || 1);
+    byApp.set(app, (byApp.get(app) ?? 0) + Math.round(share * stored.bytes));
+  }
+  return byApp;
 }
 
 function usageOf(all: readonly Measured[]): AppUsage {

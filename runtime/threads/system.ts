@@ -93,6 +93,7 @@ export class System {
   /** Serializes shard replacements. */
   #replacing: Promise<void> = Promise.resolve();
   #stopping = false;
+  #isAfterPhases = false;
   readonly #pendingAsks = new Set<() => void>();
   #stopped: Promise<string[]> | null = null;
   #requestStop: () => void = () => {};
@@ -164,10 +165,11 @@ export class System {
 
   /**
    * Shuts down gracefully within `deadlineMs`. Each phase completes on all shards before the next begins.
+   * @param afterPhases runs after the last phase, and may {@link ask} the actors that belong to no phase.
    * @returns the names of the actors that missed the deadline.
    */
-  stop(deadlineMs: number): Promise<string[]> {
-    this.#stopped ??= this.#stop(deadlineMs);
+  stop(deadlineMs: number, afterPhases?: () => Promise<unknown>): Promise<string[]> {
+    this.#stopped ??= this.#stop(deadlineMs, afterPhases);
     return this.#stopped;
   }
 
@@ -182,7 +184,7 @@ export class System {
   ): Promise<Response> {
     const { thread, running } = this.#slots[0] as Slot;
     const unavailable = refusal(0, 'UNAVAILABLE', 'the node is starting or stopping') as Response;
-    if (thread === null || !running || this.#stopping) return unavailable;
+    if (thread === null || !running || (this.#stopping && !this.#isAfterPhases)) return unavailable;
     // Racing with `thread.ended` would retain every response until the thread ends.
     return new Promise((resolve, reject) => {
       const abandon = (): void => resolve(unavailable);
@@ -197,11 +199,11 @@ export class System {
     this.#pendingAsks.clear();
   }
 
-  async #stop(deadlineMs: number): Promise<string[]> {
+  async #stop(deadlineMs: number, afterPhases?: () => Promise<unknown>): Promise<string[]> {
     this.#stopping = true;
     this.#requestStop();
     const tooLate = setTimeout(deadlineMs + RESPONSE_GRACE_MS, ['an unresponsive shard'], { ref: false });
-    const left = await Promise.race([this.#stopInOrder(performance.now() + deadlineMs), tooLate]);
+    const left = await Promise.race([this.#stopInOrder(performance.now() + deadlineMs, afterPhases), tooLate]);
     await this.#endAll();
     if (left.length > 0)
       this.#options.logger.warn(
@@ -211,7 +213,7 @@ export class System {
     return left;
   }
 
-  async #stopInOrder(deadline: number): Promise<string[]> {
+  async #stopInOrder(deadline: number, afterPhases?: () => Promise<unknown>): Promise<string[]> {
     const remaining = (): number => Math.max(0, deadline - performance.now());
     await this.#replacing;
     const left: string[] = [];
@@ -219,6 +221,9 @@ export class System {
       left.push(...(await this.#callAll((thread) => thread.control.drain(phase, remaining()))).flat());
       this.#options.logger.debug({ phase, remainingMs: remaining() }, 'shutdown phase completed');
     }
+    this.#isAfterPhases = true;
+    await afterPhases?.();
+    this.#isAfterPhases = false;
     left.push(...(await this.#callAll((thread) => thread.control.stop(remaining()))).flat());
     return left;
   }

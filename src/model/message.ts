@@ -88,3 +88,6 @@ export function contentBytes({ key, value, headers }: MessageContent): number {
   for (const header of headers) bytes += header.key.length + (header.value?.length ?? 0);
   return bytes;
 }
+
+export const valueBytes = (messages: readonly { readonly value?: Uint8Array | null }[]): number =>
+  messages.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);

@@ -28,6 +28,7 @@ import { FlushPace } from '../core/log/partition/flush-pace.ts';
 import { type OwnerOf, PartitionMemory } from '../core/log/partition-memory.ts';
 import { ShardProducers } from '../core/log/producers/shard-producers.ts';
 import { CERTIFICATE_SETTINGS } from '../model/access/certificates.ts';
+import { appIdOfUser } from '../model/activity/app-totals.ts';
 import { refusalRowsFor, ShardRefusals } from '../model/activity/refusals.ts';
 import { detailedUsesFor, ShardActivity } from '../model/activity/shard-activity.ts';
 import { appOfTopic, findApp } from '../model/budgets/app.ts';
@@ -240,6 +241,7 @@ export function composeShard(plan: ShardPlan, where: Parameters<Compose>[1], cre
           if (metadata.documents.get(AUTH_NAMESPACE, documentKeys.user(user)) === undefined) return 'other';
           return findApp(metadata.documents, user) === undefined ? 'account' : 'app';
         },
+        (user) => appIdOfUser(metadata.documents, user),
       ),
       heapBudget: budgets.connections,
       watchBudget: budgets.watches,

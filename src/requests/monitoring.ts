@@ -1,5 +1,6 @@
 /** The messages between the admin server and the `monitor` actor of a shard. */
 
+import type { Traffic } from '../model/activity/app-totals.ts';
 import type { FlowReport } from '../model/activity/client-traffic.ts';
 import type { Sample } from '../model/activity/metrics.ts';
 import type { ShardRefusal } from '../model/activity/refusals.ts';
@@ -86,16 +87,17 @@ export type MonitorQuery =
   /** A brief one leaves out the series of topics and queues. */
   | { readonly kind: 'samples'; readonly isBrief?: boolean }
   | { readonly kind: 'topicNames' }
-  | { readonly kind: 'appUsage'; readonly names: readonly string[]; readonly reclaims: boolean }
+  /** The stored bytes of `appTotals` include the tier and the archives. */
+  | { readonly kind: 'appUsage' | 'appTotals'; readonly names: readonly string[]; readonly reclaims: boolean }
   | ({ readonly kind: 'clients' } & ClientQuery)
-  | { readonly kind: 'uses' | 'useScope' | 'unsavedUses' }
+  | { readonly kind: 'uses' | 'useScope' | 'unsavedUses' | 'takeAppTraffic' }
   /** Only for the own node. Without `among`, it asks for the users whose totals the shard would like to forget. */
   | { readonly kind: 'idleUsers'; readonly among?: readonly string[] }
   | { readonly kind: 'forgetUsers'; readonly users: readonly string[] }
   | {
       readonly kind: 'httpRead';
       readonly user: string;
-      readonly topic: TopicId;
+      readonly topic?: TopicId;
       readonly messages: number;
       readonly bytes: number;
     }
@@ -132,6 +134,7 @@ export interface MonitorResults {
   readonly idleUsers: readonly string[];
   readonly forgetUsers: null;
   readonly httpRead: null;
+  readonly takeAppTraffic: Traffic;
   readonly httpRefusal: null;
   readonly refusals: readonly ShardRefusal[];
   /** Oldest first. A node of 0.6.0 sends no `search`, ignores it, and knows only the plain list. */

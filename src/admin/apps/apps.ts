@@ -4,6 +4,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { quoteShort } from '../../base/text.ts';
 import { CallboardError } from '../../client/errors.ts';
 import { type Account, AUTH_NAMESPACE, documentKeys } from '../../core/access/policy.ts';
@@ -201,7 +202,8 @@ export class Apps {
     const { partitionsMax, storedBytesMax, ...quota } = { ...this.limitsOf(name), ...given };
     const create = this.accountOf(name) === null;
     const needsSecrets = create || (before?.record.needsSecrets === true && 'password' in secrets);
-    const record = { name, partitionsMax, storedBytesMax, vhostTopic: vhostTopicOf(broker.settings, name) };
+    const createdAt = before === undefined ? brokerNow() : before.record.createdAt;
+    const record = { name, partitionsMax, storedBytesMax, vhostTopic: vhostTopicOf(broker.settings, name), createdAt };
     // Of concurrent requests, only the last to get here can finish, so no other returns its secrets.
     const attempt = secret();
     await this.#write({ ...record, state: 'incomplete', needsSecrets, attempt }, before?.version ?? 0);

@@ -1,9 +1,17 @@
-/** The state and the size of apps, for scrapes and the portal. */
+/** The state and the size of apps, for the portal and their totals. */
 
-import type { Sample } from '../../model/activity/metrics.ts';
+import { brokerNow, brokerTime } from '../../../runtime/platform/broker-now.ts';
+import {
+  appIdOf,
+  DAY_MS,
+  dayOf,
+  MONTHS_KEPT,
+  TOTALS_DOCUMENTS,
+  TotalsDocuments,
+} from '../../model/activity/app-totals.ts';
 import type { AppRecord } from '../../model/budgets/app.ts';
-import { reachesLimit } from '../../model/budgets/app-storage.ts';
-import { measure, readApps } from '../apps/storage.ts';
+import { type AppUsage, reachesLimit } from '../../model/budgets/app-storage.ts';
+import { readApps } from '../apps/storage.ts';
 import type { Broker } from '../broker.ts';
 
 export const readFullApps = async (broker: Broker): Promise<AppRecord[]> =>
@@ -11,19 +19,25 @@ export const readFullApps = async (broker: Broker): Promise<AppRecord[]> =>
     reachesLimit(record, mark?.storedBytes) ? record : [],
   );
 
-const REUSE_MS = 60_000;
-const latest = new WeakMap<Broker, { names: string; until: number; samples: Promise<Sample[]> }>();
+export const readTotals = async (broker: Broker): Promise<TotalsDocuments> =>
+  new TotalsDocuments(await broker.readDocuments(TOTALS_DOCUMENTS));
 
-/** The controller measures only the apps with a limit on stored bytes. For the others, scrapes share one measurement. */
-export async function readUnlimitedApps(broker: Broker): Promise<Sample[]> {
-  const names = [...(await readApps(broker))].flatMap(([name, { record }]) =>
-    record.storedBytesMax === null ? name : [],
-  );
-  const known = latest.get(broker);
-  if (known?.names === names.join() && performance.now() < known.until) return known.samples;
-  const samples = measure(broker, names).then((usage) =>
-    usage.map(({ storedBytes }, at): Sample => ['app_stored_bytes', [names[at] as string], storedBytes]),
-  );
-  latest.set(broker, { names: names.join(), until: performance.now() + REUSE_MS, samples });
-  return samples;
+/** Runs on the controller. Returns the pause before the next call, which grows with the partitions from 5 to 60 seconds. */
+export async function recordStoredBytes(broker: Broker): Promise<number> {
+  const apps = [...(await readApps(broker)).values()].map(({ record }) => record);
+  const query = { kind: 'appTotals', names: apps.map(({ name }) => name), reclaims: false };
+  const measure = () => broker.ask<{ result: AppUsage[] }>('monitor/0.totals', { type: 'monitor', query });
+  const usage = apps.length === 0 ? [] : (await measure()).result;
+  const totals = await readTotals(broker);
+  const before = totals.storedOn(dayOf(brokerNow() + DAY_MS));
+  // An incomplete measurement is a lower bound.
+  const measured = usage.map(({ storedBytes, complete }, at) => {
+    const id = appIdOf(apps[at] as AppRecord);
+    return [id, Math.max(storedBytes, complete ? 0 : (before[id] ?? 0))];
+  });
+  // Deletions go alone, so that a full store cannot refuse them.
+  const expired = totals.expiryWrites(brokerTime().expiryTime((MONTHS_KEPT + 1) * 31 * DAY_MS));
+  for (const writes of [expired, totals.storedWrites(brokerNow(), Object.fromEntries(measured))])
+    if (writes.length > 0) await broker.writeDocuments(TOTALS_DOCUMENTS, writes);
+  return Math.min(60_000, 5_000 + 20 * usage.reduce((sum, { partitions }) => sum + partitions, 0));
 }

@@ -2,7 +2,6 @@
 import { LATENCY_BOUNDS_MS, METRICS, type MetricName, type Sample, SampleSet } from '../../model/activity/metrics.ts';
 import { type Broker, nullIfRefused } from '../broker.ts';
 import { type Family, PrometheusText } from '../prometheus-text.ts';
-import { readUnlimitedApps } from './apps.ts';
 import { readBackupAge, readGroups, readNode, readQueues, replicationOf } from './collect.ts';
 
 export async function labelledMetrics(broker: Broker): Promise<string> {
@@ -12,14 +11,13 @@ export async function labelledMetrics(broker: Broker): Promise<string> {
   for (const sample of samples) set.add(...sample);
   if (!broker.host.isController()) return render(set.samples, node);
 
-  const [cluster, groups, queues, backupAge, apps] = await Promise.all([
+  const [cluster, groups, queues, backupAge] = await Promise.all([
     broker.call({ call: 'describeCluster' }),
     readGroups(broker, status).catch(nullIfRefused),
     readQueues(broker).catch(nullIfRefused),
     readBackupAge(broker).catch(nullIfRefused),
-    readUnlimitedApps(broker).catch(nullIfRefused),
   ]);
-  for (const sample of [...(queues ?? []), ...(backupAge ?? []), ...(apps ?? [])]) set.add(...sample);
+  for (const sample of [...(queues ?? []), ...(backupAge ?? [])]) set.add(...sample);
   const { underReplicated, unavailable, moving } = replicationOf(cluster);
   set.add('partitions_under_replicated', [], underReplicated);
   set.add('partitions_unavailable', [], unavailable);

@@ -1,11 +1,16 @@
-/** What the page of an app shows beyond its description: its recent figures, and the grants on its topics. */
+/** What the page of an app shows beyond its description: its recent figures, its totals, and the grants on its topics. */
+import { Type } from '@sinclair/typebox';
+import { brokerNow } from '../../../runtime/platform/broker-now.ts';
 import { CLUSTER } from '../../model/access/access.ts';
+import { type AppTotal, appTotals, totalsCsv } from '../../model/activity/app-report.ts';
+import { appIdOf } from '../../model/activity/app-totals.ts';
 import { appNameOf, GRANTS, type Grant } from '../../model/budgets/app.ts';
-import type { Api } from '../api.ts';
+import { type Api, oneOf } from '../api.ts';
 import { Apps } from '../apps/apps.ts';
 import { readApps } from '../apps/storage.ts';
-import { notFound } from '../errors.ts';
+import { invalid, notFound } from '../errors.ts';
 import { PAGE, type Page, page } from '../lists.ts';
+import { readTotals } from '../monitoring/apps.ts';
 import type { TimeSeries } from '../monitoring/history.ts';
 import { APP_SERIES } from '../monitoring/sampler.ts';
 
@@ -17,6 +22,15 @@ export interface AppGrant {
   readonly access: Grant;
   readonly topic: string;
 }
+
+const DATE = '^\\d{4}-(0[1-9]|1[0-2])(-(0[1-9]|[12]\\d|3[01]))?$';
+const TOTALS = {
+  app: Type.Optional(Type.String({ description: 'By default, all apps that the caller may see.' })),
+  by: oneOf(['day', 'month'], { default: 'month' }),
+  from: Type.Optional(Type.String({ pattern: DATE, description: 'The first day or month, such as 2027-01.' })),
+  to: Type.Optional(Type.String({ pattern: DATE, description: 'The last day or month, such as 2027-01-31.' })),
+  format: oneOf(['json', 'csv'], { default: 'json' }),
+};
 
 export function appViewRoutes(api: Api): void {
   const access = 'delegated';
@@ -31,6 +45,31 @@ export function appViewRoutes(api: Api): void {
       await sampler.snapshot();
       const series = Object.keys(APP_SERIES).map((key) => [key, sampler.history.get(`app/${name}/${key}`)]);
       return Object.fromEntries(series);
+    },
+  );
+
+  api.get(
+    '/app-usage',
+    {
+      summary: "List each app's messages, bytes and stored bytes, by the days or months of UTC",
+      access,
+      query: TOTALS,
+    },
+    async ({ session, query, reply }): Promise<{ items: AppTotal[] } | string> => {
+      if (query.app !== undefined && !session.speaksFor(query.app)) session.require('describe', CLUSTER);
+      const { from, to } = query;
+      if (from && to && from.slice(0, to.length) > to) throw invalid('from', `is ${from}, later than to, ${to}`);
+      const apps = await readApps(broker);
+      const ids = [...apps.values()].map(({ record }) => appIdOf(record));
+      const seesAll = session.may('describe', CLUSTER);
+      // A new app learns nothing of a deleted one that had its name.
+      const items = appTotals(await readTotals(broker), brokerNow(), ids, query).filter(
+        ({ app, deleted }) => app === (query.app ?? app) && (seesAll || (!deleted && session.speaksFor(app))),
+      );
+      if (query.app !== undefined && items.length === 0 && !apps.has(query.app)) throw notFound(`app ${query.app}`);
+      if (query.format === 'json') return { items };
+      reply.type('text/csv; charset=utf-8');
+      return totalsCsv(items);
     },
   );
 

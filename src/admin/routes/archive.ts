@@ -6,7 +6,7 @@ import { CLUSTER } from '../../model/access/access.ts';
 import { HTTP_CLIENT_ID } from '../../model/activity/use.ts';
 import { APP_DOCUMENTS, appKey } from '../../model/budgets/app.ts';
 import { USER_MARK } from '../../model/budgets/quota.ts';
-import { contentBytes } from '../../model/message.ts';
+import { contentBytes, valueBytes } from '../../model/message.ts';
 import { handlesMessages, impactUnknown } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { lengthOfLog, ownedFrom } from '../../model/topics/archive.ts';
@@ -92,6 +92,9 @@ async function search(api: Api, session: Session, topic: string, filter: Static<
   await setTimeout(throttleMs);
   // A search can take long enough for the right to be revoked.
   session.require('read', { type: 'topic', name: topic });
+  const messages = found.items.map(({ message }) => message);
+  const read = { user: session.principal.user, messages: messages.length, bytes: valueBytes(messages) };
+  await api.broker.monitor({ kind: 'httpRead', ...read }).catch(nullIfRefused);
   return found;
 }
 

@@ -1,7 +1,9 @@
 /** Produces, consumes and searches messages over HTTP. */
+
 import { type Static, type TObject, Type } from '@sinclair/typebox';
 import type { TimedPosition } from '../../client/position.ts';
 import { compileFilter } from '../../filter/filter.ts';
+import { valueBytes } from '../../model/message.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import { type Api, flag, natural, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
@@ -95,10 +97,9 @@ export async function readMessages({ broker, schemas }: Api, session: Session, n
     layouts: schemas.layoutsFor(session.principal),
   });
   if (!query.peek) {
-    const bytes = messages.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
     const { user } = session.principal;
     await broker
-      .monitor({ kind: 'httpRead', user, topic: topic.id, messages: messages.length, bytes })
+      .monitor({ kind: 'httpRead', user, topic: topic.id, messages: messages.length, bytes: valueBytes(messages) })
       .catch(nullIfRefused);
   }
   return { items: messages.map(messageJson), scanned, cursor: cursorOf(ranges), more: hasMore(ranges) };

@@ -1,6 +1,7 @@
 /** `callboard app`: creates and manages apps through the admin API. */
 
 import type { Command } from 'commander';
+import { type AppTotal, totalsCsv } from '../../model/activity/app-report.ts';
 import {
   APP_DEFAULTS,
   APP_LIMITS,
@@ -18,7 +19,7 @@ import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
 import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
-import { type CommandContext, command, printResult } from '../command.ts';
+import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
@@ -44,7 +45,7 @@ export function appCommand(context: CommandContext): Command {
     'callboard app create shop --partitions-max 50 --stored-bytes-max 20GiB',
     'callboard app grant shop consume billing.invoices',
   ]);
-  for (const make of [create, list, describe, granting('grant'), granting('revoke'), alter, remove])
+  for (const make of [create, list, describe, totals, granting('grant'), granting('revoke'), alter, remove])
     self.addCommand(withAdminUrl(make(context), '60s'));
   return self;
 }
@@ -169,6 +170,27 @@ function describe(context: CommandContext): Command {
     const app = await callAdmin<AppDetails>(self, context, 'GET', pathOf(name), {});
     printResult(context, self, app, () => detailsText(app));
   });
+}
+
+function totals(context: CommandContext): Command {
+  const self = command('usage', "Show each app's messages, bytes and stored bytes, by the months or days of UTC.", [
+    'callboard app usage',
+    'callboard app usage shop --by day --from 2027-01 --to 2027-01 --csv',
+  ]);
+  return self
+    .argument('[name]', 'by default, all apps that you may see')
+    .option('--by <period>', 'day or month', 'month')
+    .option('--from <date>', 'the first day or month, such as 2027-01-31 or 2027-01')
+    .option('--to <date>', 'the last day or month')
+    .option('--csv', 'print CSV')
+    .action(async (app: string | undefined) => {
+      const { by, from, to, csv } = self.opts();
+      if (csv && globalsOf(self, context).json) throw usage('--csv cannot be combined with --json');
+      const query = { app, by, from, to };
+      const { items } = await callAdmin<{ items: AppTotal[] }>(self, context, 'GET', '/app-usage', query);
+      if (csv) context.console.output.write(totalsCsv(items));
+      else printResult(context, self, items, () => table(items) || 'No usage in this period.');
+    });
 }
 
 const granting =

@@ -2,6 +2,7 @@
 import type { TopicId } from '../ids.ts';
 import { KIB } from '../limits.ts';
 import type { NewMessage, PublishOutcome } from '../message.ts';
+import { addTraffic, type Traffic } from './app-totals.ts';
 import { type EmitMetric, OTHER } from './metrics.ts';
 import type { Cause, ShardRefusals } from './refusals.ts';
 import { namesAt, USE_PROTOCOLS, type Use, type UseProtocol, type UseRates, type UseRole } from './use.ts';
@@ -29,6 +30,8 @@ interface Total extends Pick<Use, 'user' | 'protocol' | 'role'> {
   lastTick: number;
   messages: number;
   bytes: number;
+  /** The part of the counts that is in the traffic of apps already. */
+  passed?: readonly [messages: number, bytes: number];
 }
 
 interface Entry extends Use {
@@ -56,6 +59,8 @@ export class ShardActivity {
   readonly #kindOf: (user: string) => UserKind;
   /** They outlast the entries. */
   readonly #totals = new Map<string, Total>();
+  readonly #appIdOf: (user: string) => string | undefined;
+  #appTraffic: Traffic = {};
   #latest: Entry | undefined;
   #now = 0;
   #ticks = 0;
@@ -68,7 +73,9 @@ export class ShardActivity {
     exists: (topic: TopicId) => boolean,
     refusals?: ShardRefusals,
     kindOf: (user: string) => UserKind = () => 'other',
+    appIdOf: (user: string) => string | undefined = () => undefined,
   ) {
+    this.#appIdOf = appIdOf;
     this.#kindOf = kindOf;
     this.refusals = refusals;
     this.#detailedMax = detailedMax;
@@ -93,6 +100,7 @@ export class ShardActivity {
     this.#now = Math.floor(now);
     this.#ticks++;
     this.refusals?.tick(now);
+    this.#passTotalsToApps();
     if (now >= this.#windowAt && now < this.#windowAt + WINDOW_MS) return;
     this.#olderWindowAt = this.#window === 0 || now < this.#windowAt ? now - WINDOW_MS : this.#windowAt;
     this.#windowAt = now;
@@ -135,6 +143,29 @@ export class ShardActivity {
   /** Without messages, it notes that the consumer has asked for some or has committed an offset. */
   consumed(user: string, protocol: UseProtocol, topic: TopicId, via: string, messages = 0, bytes = 0): void {
     this.#count(this.#entry(user, protocol, 'consume', topic, via), messages, bytes);
+  }
+
+  /** Call it only for messages that are no use of a topic. It ignores a user who is not an app. */
+  countForApp(user: string, role: UseRole, messages: number, bytes: number): void {
+    const app = messages > 0 ? this.#appIdOf(user) : undefined;
+    const row = role === 'produce' ? [messages, bytes, 0, 0] : [0, 0, messages, bytes];
+    if (app !== undefined) addTraffic(this.#appTraffic, { [app]: row });
+  }
+
+  /** Returns what apps have sent and received since the last call. */
+  takeAppTraffic(): Traffic {
+    this.#passTotalsToApps();
+    const traffic = this.#appTraffic;
+    this.#appTraffic = {};
+    return traffic;
+  }
+
+  #passTotalsToApps(): void {
+    for (const total of this.#totals.values()) {
+      const { user, role, messages, bytes, passed = [0, 0] } = total;
+      this.countForApp(user, role, messages - passed[0], bytes - passed[1]);
+      total.passed = [messages, bytes];
+    }
   }
 
   report(now: number): (Use & UseRates)[] {

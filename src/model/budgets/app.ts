@@ -57,6 +57,8 @@ export interface AppRecord extends Pick<AppLimits, 'partitionsMax' | 'storedByte
   readonly name: string;
   readonly state: 'ready' | 'incomplete' | 'deleting';
   readonly vhostTopic: string;
+  /** Unix ms. Absent if an earlier release has created the app. */
+  readonly createdAt?: number | undefined;
   /** While it is incomplete: no client has its secrets yet, so the next attempt replaces them. */
   readonly needsSecrets?: boolean;
   /** While it is incomplete: identifies the latest attempt to create it. */

@@ -24,6 +24,7 @@ const POOLS = {
   'node state': MIB,
   'plugin state': 8 * MIB,
   'last uses': 4 * MIB,
+  'totals of apps': 16 * MIB,
   schemas: 8 * MIB,
   mirrors: 8 * MIB,
   undo: 8 * MIB,
@@ -103,6 +104,7 @@ function poolOf(namespace: string, key: string): Pool {
     return key.startsWith('topic/') ? 'topic modes' : 'accounts';
   }
   if (namespace === 'last-uses') return 'last uses';
+  if (namespace === 'app-totals') return 'totals of apps';
   if (namespace === 'schemas' || namespace === 'mirrors' || namespace === 'logins' || namespace === 'undo')
     return namespace;
   if (namespace.startsWith('remote-')) return 'remote logs';

@@ -162,6 +162,7 @@ export const STATE_KINDS = {
     export: 'apps',
     prune: 'deleted',
   },
+  appTotals: { title: 'What each app has used', documents: [['app-totals', '']], ...OF_SITE, ...UNDECLARED },
   quota: { title: 'Quotas', records: ['quota'], ...OF_SITE, export: 'quotas', prune: 'deleted' },
   setting: {
     title: 'Live settings and topic defaults',

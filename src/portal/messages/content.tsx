@@ -19,13 +19,13 @@ const SHOWN_CHARS_MAX = 200_000;
 
 /** Saves one JSON object per line. A blob holds such lines already. */
 export function download(name: string, items: readonly object[]): void {
-  const href = URL.createObjectURL(
-    new Blob(
-      items.map((item) => (item instanceof Blob ? item : `${JSON.stringify(item)}\n`)),
-      { type: 'application/x-ndjson' },
-    ),
-  );
-  Object.assign(document.createElement('a'), { href, download: `${name}.jsonl` }).click();
+  const lines = items.map((item) => (item instanceof Blob ? item : `${JSON.stringify(item)}\n`));
+  saveFile(`${name}.jsonl`, new Blob(lines, { type: 'application/x-ndjson' }));
+}
+
+export function saveFile(name: string, content: Blob): void {
+  const href = URL.createObjectURL(content);
+  Object.assign(document.createElement('a'), { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), 10_000);
 }
 

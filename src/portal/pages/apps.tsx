@@ -1,16 +1,20 @@
 /** The list of apps, and the page of an app or a plain user. */
 
+import { useState } from 'preact/hooks';
 import type { AppHistory } from '../../admin/routes/app-views.ts';
 import type { UserUsage } from '../../admin/routes/usage.ts';
+import { type AppTotal, totalsCsv } from '../../model/activity/app-report.ts';
 import type { UseRates } from '../../model/activity/use.ts';
 import type { App, AppContent, AppDetails } from '../../model/budgets/app.ts';
-import { path, useApi } from '../api.ts';
+import { path, useApi, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
+import { Select } from '../components/action.tsx';
 import { Chart } from '../components/chart.tsx';
 import { Badge, Bar, Card, Empty, Facts, Links, Page, Pending, Stat, Stats, Tabs } from '../components/layout.tsx';
 import { RefusalTable, RefusingNotice, useRefusals } from '../components/refusals.tsx';
 import { PagedTable, Table } from '../components/table.tsx';
 import { bytes, compact, count, type Format } from '../format.ts';
+import { saveFile } from '../messages/content.tsx';
 import {
   AppAccess,
   type AppRights,
@@ -45,6 +49,40 @@ const stateOf = ({ state, full, banned }: App) =>
     <Badge tone={state === 'ready' ? 'good' : 'warn'}>{state}</Badge>
   );
 
+/** Without `app`, it shows all apps that the caller may see. */
+function Totals({ app }: { app?: string }) {
+  const [by, setBy] = useState('month');
+  const { data, error } = useApi<{ items: AppTotal[] }>(withQuery('/app-usage', { app, by }), 60_000);
+  if (data === undefined) return <Pending error={error} />;
+  const { items } = data;
+  const actions = (
+    <>
+      <Select aria-label="Period" value={by} onChange={setBy} options={{ month: 'By month', day: 'By day' }} />
+      <button type="button" onClick={() => saveFile(`${app ?? 'app'}-usage.csv`, new Blob([totalsCsv(items)]))}>
+        Download CSV
+      </button>
+    </>
+  );
+  return (
+    <Card title="Totals (UTC)" actions={actions}>
+      <Table
+        rows={items.toSorted((a, b) => b.period.localeCompare(a.period))}
+        rowKey={(row) => items.indexOf(row)}
+        empty={<Empty title="Nothing has been counted yet" />}
+        columns={[
+          ['Period', (row) => row.period, '', 'period'],
+          ['App', (row) => (row.deleted ? `${row.app} (deleted)` : row.app), 'fill', 'app'],
+          ['Messages in', (row) => count(row.messagesIn), 'number', 'messagesIn'],
+          ['Bytes in', (row) => bytes(row.bytesIn), 'number', 'bytesIn'],
+          ['Messages out', (row) => count(row.messagesOut), 'number', 'messagesOut'],
+          ['Bytes out', (row) => bytes(row.bytesOut), 'number', 'bytesOut'],
+          ['Peak stored', (row) => bytes(row.storedBytes), 'number', 'storedBytes'],
+        ]}
+      />
+    </Card>
+  );
+}
+
 export function AppsPage() {
   const { secured, seesCluster, administers } = useCaller();
   const empty = seesCluster ? (
@@ -75,6 +113,7 @@ export function AppsPage() {
           ['Consume limit', ({ limits }) => rateLimit(limits.fetchRate), 'number', 'limits.fetchRate'],
         ]}
       />
+      {secured && <Totals />}
     </Page>
   );
 }
@@ -225,6 +264,7 @@ export const userPageIn = (parent: 'Apps' | 'Usage') =>
               </>
             ),
             ...(app && { Storage: <Storage app={app} history={history} rights={rights} /> }),
+            ...(app && { Totals: <Totals app={name} /> }),
             Refusals: <RefusalTable filter={{ user: name }} missing={refusals?.missing} />,
             Backlogs: <Backlogs {...usage} />,
             Connections: <Connections {...usage} />,

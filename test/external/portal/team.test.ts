@@ -2,6 +2,7 @@
  * A member of an app's team logs in through a provider, and opens every page and tab that the portal offers her.
  * With SCREENSHOTS set to a folder, each view is saved there, wide and narrow.
  */
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connect as connectAmqp } from 'amqplib';
 import type { Page } from 'playwright-core';
@@ -108,6 +109,7 @@ const EXPECTED: Readonly<Record<string, RegExp>> = {
   archive: /No archived topics that you may see/,
   schemas: /shop\.orders-value/,
   apps: /\bshop\b/,
+  'apps/shop/totals': /Totals \(UTC\)/,
   usage: /\bshop\b/,
   'clients/connections': /shop\.till/,
   'clients/mqtt-sessions': /shop\.scanner\s+offline\s+shop/,
@@ -213,4 +215,21 @@ test('an administrator sees her login, the apps among the users, and the queues 
   await page.getByLabel("Hide the broker's own").check();
   await page.getByRole('link', { name: 'amqp.shop' }).waitFor({ state: 'detached' });
   t.is(await page.getByRole('link', { name: 'shop.orders' }).count(), 1);
+});
+
+test("a team member sees her app's totals by day, and downloads them", async (t) => {
+  const { page, visit } = portal;
+  await until(async () => (await apiClient(url, basic('admin', password))('GET /app-usage')).items[1]?.messagesIn);
+  await visit('apps');
+  await page.getByLabel('Period').selectOption('day');
+  await page
+    .getByRole('cell', { name: /^\d{4}-\d\d-\d\d$/ })
+    .first()
+    .waitFor();
+  await save(page, 'app totals');
+  const download = page.waitForEvent('download');
+  await page.getByRole('button', { name: 'Download CSV' }).click();
+  const csv = await readFile(await (await download).path(), 'utf8');
+  t.regex(csv, /^period,app,.*\r\n[\d-]{10},shop,false,[1-9]/);
+  t.notRegex(csv, /payroll/);
 });

@@ -244,7 +244,8 @@ export class Target {
     const { data } = this.node;
     const partitions = readdirSync(join(data, 'partitions')).filter((name) => !(Number(name) < FIRST_USER_PARTITION));
     // Timers write the node's size and its time, so those files may not exist yet.
-    const isTimed = (name: string): boolean => name.startsWith(STATE_SIZE_FILE) || name.startsWith('clock.json');
+    const isTimed = (name: string): boolean =>
+      [STATE_SIZE_FILE, 'clock.json', 'app-traffic.json'].some((one) => name.startsWith(one));
     return [...readdirSync(data).filter((name) => !isTimed(name)), ...partitions].sort();
   }
 

@@ -9,6 +9,7 @@ export const READ_ONLY: readonly string[] = [
     'actor state',
     'app describe',
     'app list',
+    'app usage',
     'archive find',
     'archive get',
     'audit',

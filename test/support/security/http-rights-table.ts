@@ -253,6 +253,7 @@ const API: Record<string, HttpRow> = {
   'GET /apps/:name': [DESCRIBE],
   'GET /apps/:name/affected': [ALTER],
   'GET /apps/:name/history': [DESCRIBE],
+  'GET /app-usage': [DESCRIBE, { query: 'app=shop' }],
   'GET /apps/:name/grants': [DESCRIBE],
   'PATCH /apps/:name': [ALTER, { body: { partitionsMax: 5 } }],
   'POST /apps/:name/grants': [ALTER, { body: { access: 'consume', topic: 't' } }],
