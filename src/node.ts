@@ -358,7 +358,7 @@ async function runIn(
     return error && (folder.volume.failure ?? error);
   });
   const stop = async (): Promise<void> => {
-    await Promise.all([plugins.stop(), uses.finish(), totals?.finish()]);
+    await Promise.all([plugins.stop(), uses.finish(totals?.save())]);
     remote?.stop();
     stoppedInOrder(unflushedError(await system.stop(STOP_MS_MAX, async () => totals?.take({ flush: true }))));
     await ended;

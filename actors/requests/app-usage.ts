@@ -107,9 +107,8 @@ export function remoteBytesOfApps({ documents, topic }: RequestContext['metadata
     const app = appOfTopic(documents, stored.topicName)?.name;
     if (app === undefined || (stored.kind === 'tier' && topic(stored.topic) === undefined)) continue;
     const head = stored.kind === 'tier' ? stored : edited(stored, documents.list(ARCHIVE_EDITS));
-    const share =
-      lengthOfLog({ ...head, begin: Math.max(head.begin, head.appFrom ?? 0) }) / (stored.end - stored.begin || 1);
-    byApp.set(app, (byApp.get(app) ?? 0) + Math.round(share * stored.bytes));
+    const owned = lengthOfLog({ ...head, begin: Math.max(head.begin, head.appFrom ?? 0) });
+    byApp.set(app, (byApp.get(app) ?? 0) + Math.round((stored.bytes * owned) / (stored.end - stored.begin || 1)));
   }
   return byApp;
 }

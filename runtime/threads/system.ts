@@ -223,7 +223,6 @@ export class System {
     }
     this.#isAfterPhases = true;
     await afterPhases?.();
-    this.#isAfterPhases = false;
     left.push(...(await this.#callAll((thread) => thread.control.stop(remaining()))).flat());
     return left;
   }

@@ -41,14 +41,8 @@ export class TotalsSaver {
     this.#batches = wrong === null ? (value.batches as TrafficBatch[]) : [];
     this.#fileChars = text.length;
     void this.#repeat(signal, async () => ((await this.take()) ? TAKE_MS : 1_000));
-    void this.#repeat(signal, () => this.#save().then(() => SAVE_MS));
+    void this.#repeat(signal, () => this.save().then(() => SAVE_MS));
     void this.#repeat(signal, async () => (host.isController() ? recordStoredBytes(this.#broker) : SAVE_MS));
-  }
-
-  /** Call before the shards stop. It waits only a second, because a stopping node may have lost its quorum. */
-  async finish(): Promise<void> {
-    const saved = this.take().then(() => this.#save());
-    await Promise.race([saved.catch(() => {}), setTimeout(1_000, undefined, { ref: false })]);
   }
 
   /** Moves the shards' traffic to the file, and returns whether there was any. A shard that is down is skipped. */
@@ -84,7 +78,8 @@ export class TotalsSaver {
     return this.#open;
   }
 
-  async #save(): Promise<void> {
+  async save(): Promise<void> {
+    await this.take();
     for (const batch of [...this.#batches]) {
       if (batch === this.#open) this.#open = undefined;
       const writes = (await readTotals(this.#broker)).trafficWrites(batch);

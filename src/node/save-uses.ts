@@ -27,7 +27,7 @@ export class UseSaver {
   readonly #host: Host;
   readonly #timer = setInterval(() => this.save(), INTERVAL_MS).unref();
   /** From this time on, all nodes have counted. */
-  #since: number;
+  readonly #since: number;
   #saving: Promise<void> | null = null;
   #isFull = false;
   #isClosed = false;
@@ -47,10 +47,10 @@ export class UseSaver {
     return this.#saving;
   }
 
-  /** Call before the shards stop. */
-  async finish(): Promise<void> {
+  /** Call before the shards stop. @param other another last save, which gets the same time. */
+  async finish(other?: Promise<void>): Promise<void> {
     const saved = Promise.resolve(this.#saving).then(() => this.save());
-    await Promise.race([saved, setTimeout(STOP_MS_MAX, undefined, { ref: false })]);
+    await Promise.race([Promise.allSettled([saved, other]), setTimeout(STOP_MS_MAX, undefined, { ref: false })]);
     this.close();
   }
 
@@ -86,8 +86,7 @@ export class UseSaver {
   /** Returns true if the shard may have more. */
   async #saveSome(shard: number): Promise<boolean> {
     const { result } = await this.#ask(`monitor/${shard}`, { type: 'monitor', query: { kind: 'unsavedUses' } });
-    if (result?.writes === null) this.#since = brokerNow();
-    if (result === undefined || !result.writes?.length) return false;
+    if (result === undefined || result.writes.length === 0) return false;
     const start = result.isFirst ? [{ key: SINCE, json: String(this.#since), ifVersion: 0 }] : [];
     const fault = await this.#write([...start, ...result.writes]);
     if (fault === undefined) this.#isFull = false;

@@ -130,7 +130,7 @@ export interface MonitorResults {
     readonly topics: readonly (readonly [id: TopicId, name: string, isOfVhost: boolean])[];
   };
   /** `isFirst` is set until a node has saved any use. */
-  readonly unsavedUses: { readonly writes: readonly DocumentWrite[] | null; readonly isFirst: boolean };
+  readonly unsavedUses: { readonly writes: readonly DocumentWrite[]; readonly isFirst: boolean };
   readonly idleUsers: readonly string[];
   readonly forgetUsers: null;
   readonly httpRead: null;

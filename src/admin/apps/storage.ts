@@ -20,6 +20,8 @@ export interface StoredApp {
   readonly mark: StoredBytes | undefined;
 }
 
+type Purpose = 'api' | 'limits' | 'totals';
+
 interface MeasuredApp {
   readonly app: StoredApp;
   readonly usage: AppUsage;
@@ -47,12 +49,11 @@ export function appsIn(documents: readonly MetadataDocument[]): Map<string, Stor
   return new Map(apps.sort(([one], [other]) => (one < other ? -1 : 1)));
 }
 
-export async function measure(broker: Broker, names: readonly string[], reclaims = false): Promise<AppUsage[]> {
+/** Each purpose has a monitor of its own, so that no number of the API's requests can delay the limits. */
+export async function measure(broker: Broker, names: readonly string[], purpose: Purpose = 'api'): Promise<AppUsage[]> {
   if (names.length === 0) return [];
-  const query = { kind: 'appUsage', names, reclaims };
-  // The API's requests have another monitor, so that no number of them can delay the limits.
-  const monitor = reclaims ? 'monitor/0.app-limits' : 'monitor/0.apps';
-  return (await broker.ask<{ result: AppUsage[] }>(monitor, { type: 'monitor', query })).result;
+  const query = { kind: purpose === 'totals' ? 'appTotals' : 'appUsage', names, reclaims: purpose === 'limits' };
+  return (await broker.ask<{ result: AppUsage[] }>(`monitor/0.app-${purpose}`, { type: 'monitor', query })).result;
 }
 
 /** A measurement that lacks a partition can start the refusals, but not end them. */
@@ -99,7 +100,7 @@ export async function enforceStorageLimits(broker: Broker): Promise<number> {
   const usage = await measure(
     broker,
     apps.map(({ record }) => record.name),
-    true,
+    'limits',
   );
   const changed = apps
     .map((app, index): MeasuredApp => ({ app, usage: usage[index] as AppUsage }))

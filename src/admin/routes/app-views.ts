@@ -50,11 +50,7 @@ export function appViewRoutes(api: Api): void {
 
   api.get(
     '/app-usage',
-    {
-      summary: "List each app's messages, bytes and stored bytes, by the days or months of UTC",
-      access,
-      query: TOTALS,
-    },
+    { summary: "List each app's traffic and stored bytes, by the days or months of UTC", access, query: TOTALS },
     async ({ session, query, reply }): Promise<{ items: AppTotal[] } | string> => {
       if (query.app !== undefined && !session.speaksFor(query.app)) session.require('describe', CLUSTER);
       const { from, to } = query;

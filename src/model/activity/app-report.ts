@@ -40,11 +40,7 @@ const NOT_TEXT = new RegExp(`^(?=(true|false|(${MONTHS})-?\\d[\\d-]*)$)`);
 
 /** Follows RFC 4180. An apostrophe before a name keeps it text. */
 export function totalsCsv(totals: readonly AppTotal[]): string {
-  const rows = totals.map((row) => [
-    row.period,
-    row.app.replace(NOT_TEXT, "'"),
-    row.deleted,
-    ...COUNTS.map((one) => row[one]),
-  ]);
+  const textOf = (name: string): string => name.replace(NOT_TEXT, "'");
+  const rows = totals.map((row) => [row.period, textOf(row.app), row.deleted, ...COUNTS.map((one) => row[one])]);
   return [['period', 'app', 'deleted', ...COUNTS], ...rows].map((cells) => `${cells.join(',')}\r\n`).join('');
 }

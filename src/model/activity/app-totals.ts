@@ -9,8 +9,9 @@ import type { Documents, DocumentWrite, MetadataDocument } from '../metadata/doc
 
 export const TOTALS_DOCUMENTS = 'app-totals';
 /** Whole months before the current one. */
-export const MONTHS_KEPT = 13;
+const MONTHS_KEPT = 13;
 export const DAY_MS = 86_400_000;
+export const KEPT_MS = (MONTHS_KEPT + 1) * 31 * DAY_MS;
 
 /** By {@link appIdOf}: the messages and bytes in, and the messages and bytes out. */
 export type Traffic = Record<string, readonly number[]>;

@@ -54,11 +54,10 @@ function Totals({ app }: { app?: string }) {
   const [by, setBy] = useState('month');
   const { data, error } = useApi<{ items: AppTotal[] }>(withQuery('/app-usage', { app, by }), 60_000);
   if (data === undefined) return <Pending error={error} />;
-  const { items } = data;
   const actions = (
     <>
       <Select aria-label="Period" value={by} onChange={setBy} options={{ month: 'By month', day: 'By day' }} />
-      <button type="button" onClick={() => saveFile(`${app ?? 'app'}-usage.csv`, new Blob([totalsCsv(items)]))}>
+      <button type="button" onClick={() => saveFile(`${app ?? 'app'}-usage.csv`, new Blob([totalsCsv(data.items)]))}>
         Download CSV
       </button>
     </>
@@ -66,8 +65,8 @@ function Totals({ app }: { app?: string }) {
   return (
     <Card title="Totals (UTC)" actions={actions}>
       <Table
-        rows={items.toSorted((a, b) => b.period.localeCompare(a.period))}
-        rowKey={(row) => items.indexOf(row)}
+        rows={data.items.toSorted((a, b) => b.period.localeCompare(a.period))}
+        rowKey={(row) => data.items.indexOf(row)}
         empty={<Empty title="Nothing has been counted yet" />}
         columns={[
           ['Period', (row) => row.period, '', 'period'],

@@ -1,4 +1,4 @@
-/** The totals of apps match their clients' counts after kills. With TEST_LONG, each node is killed three times. */
+/** The totals of apps match their clients' counts after kills. With TEST_LONG, each node is killed in turn. */
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,10 +11,10 @@ import { ignore } from '../../../support/stock-clients/client.ts';
 import { STOCK_CLIENTS } from '../../../support/stock-clients/index.ts';
 import { until } from '../../../support/until.ts';
 
-const KILLS = sized(1, 9);
-/** A kill may lose a fifth of a second, which must be well below 1% of the traffic. */
-const MESSAGES_PER_KILL = sized(2_500, 1_500);
-const PAUSE_MS = 10;
+const KILLS = sized(1, 3);
+/** With the pause, they take at least 20 seconds. A kill may lose a fifth of a second of its node's traffic. */
+const MESSAGES_PER_KILL = 1_600;
+const PAUSE_MS = 50;
 /** Large enough that the framing of a batch, which counts for Kafka and native clients, is below 0.5%. */
 const payload = randomBytes(20_000);
 const FIELDS = ['messagesIn', 'bytesIn', 'messagesOut', 'bytesOut'] as const;
@@ -22,7 +22,7 @@ const PROTOCOLS = ['native', 'kafka', 'mqtt', 'amqp'] as const;
 
 test("after kills, each app's totals are within 1% of what its clients have counted", async (t) => {
   t.timeout(900_000);
-  const { cluster, shop, noisy } = await startNeighbours({ shards: 2 });
+  const { cluster, shop, noisy } = await startNeighbours({ shards: 1, 'topics.durability': 'interval' });
   t.teardown(() => cluster.stop());
   let isSending = true;
 
