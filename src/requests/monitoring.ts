@@ -135,6 +135,7 @@ export interface MonitorResults {
   readonly forgetUsers: null;
   readonly httpRead: null;
   readonly takeAppTraffic: Traffic;
+  readonly appTotals: readonly AppUsage[];
   readonly httpRefusal: null;
   readonly refusals: readonly ShardRefusal[];
   /** Oldest first. A node of 0.6.0 sends no `search`, ignores it, and knows only the plain list. */

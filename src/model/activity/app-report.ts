@@ -12,7 +12,7 @@ export function appTotals(
   documents: TotalsDocuments,
   now: number,
   existing: readonly string[],
-  { by, from = '', to = '' }: { by: string; from?: string; to?: string },
+  { by, from = '', to = '' }: { by: string; from?: string | undefined; to?: string | undefined },
 ): AppTotal[] {
   const periods = new Map<string, { traffic: Traffic; stored: StoredBytes }>();
   for (let time = Date.parse(firstKeptDay(now)); time <= now; time += DAY_MS) {

@@ -41,7 +41,12 @@ export interface ClientOptions {
 
   readonly native?: { readonly lingerMs: number };
   /** Default: SCRAM-SHA-256, and a session timeout of twice `timeoutMs`. */
-  readonly kafka?: { readonly mechanism?: string; readonly sessionMs?: number };
+  readonly kafka?: {
+    readonly mechanism?: string;
+    readonly sessionMs?: number;
+    /** Gets the size of each fetch response. After an error, kafkajs discards some responses and fetches them again. */
+    onFetched?(bytes: number): void;
+  };
   /** Default: MQTT 5, and QoS 1 for sending. */
   readonly mqtt?: IClientOptions & { readonly qos?: 1 | 2 };
   readonly amqp?: { readonly vhost?: string; readonly heartbeat?: number };

@@ -21,6 +21,9 @@ export async function kafka(options: ClientOptions): Promise<StockClient> {
     heartbeatInterval: 1_000,
     sessionTimeout: options.kafka?.sessionMs ?? 2 * timeoutMs,
   });
+  consumer.on('consumer.network.request', ({ payload: { apiName, size } }) => {
+    if (apiName === 'Fetch') options.kafka?.onFetched?.(size);
+  });
   const admin = client.admin();
   await producer.connect();
   return {

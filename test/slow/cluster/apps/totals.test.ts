@@ -28,6 +28,10 @@ test("after kills, each app's totals are within 1% of what its clients have coun
 
   async function startClients({ name, password }: Created) {
     const counts = { messagesIn: 0, bytesIn: 0, messagesOut: 0, bytesOut: 0 };
+    const received = (messages: number): void => {
+      counts.messagesOut += messages;
+      counts.bytesOut += messages * payload.length;
+    };
     const runs = PROTOCOLS.map(async (protocol) => {
       const addresses = cluster.nodes.map(({ settings }) => `127.0.0.1:${settings[`${protocol}.port`]}`);
       const client = await STOCK_CLIENTS[protocol]({
@@ -39,11 +43,9 @@ test("after kills, each app's totals are within 1% of what its clients have coun
         reconnects: true,
         onError: ignore,
         amqp: { vhost: name },
+        kafka: { onFetched: (bytes) => received(Math.floor(bytes / payload.length)) },
       });
-      await client.consume((message) => {
-        counts.messagesOut++;
-        counts.bytesOut += message.payload.length;
-      });
+      await client.consume(() => protocol === 'kafka' || received(1));
       const sent = () => {
         counts.messagesIn++;
         counts.bytesIn += payload.length;
