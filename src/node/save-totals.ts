@@ -56,7 +56,7 @@ export class TotalsSaver {
     const hasTraffic = Object.keys(traffic).length > 0;
     if (hasTraffic) addTraffic(this.#openBatch().traffic, traffic);
     // After a failure, as on a full disk, the batches still reach the metadata.
-    if (hasTraffic || flush) this.#writing = this.#writing.then(() => this.#writeFile(flush)).catch(() => {});
+    if (hasTraffic || flush) this.#writing = this.#writing.then(() => this.#writeFile(flush)).catch(() => undefined);
     return this.#writing.then(() => hasTraffic);
   }
 

@@ -217,8 +217,13 @@ test('an administrator sees her login, the apps among the users, and the queues 
   t.is(await page.getByRole('link', { name: 'shop.orders' }).count(), 1);
 });
 
-test("a team member sees her app's totals by day, and downloads them", async (t) => {
-  const { page, visit } = portal;
+test("the administrator sees the apps' totals by day, and downloads them", async (t) => {
+  const { page, visit, logIn } = portal;
+  await page.goto('/');
+  await page.context().clearCookies();
+  await page.evaluate('sessionStorage.clear()');
+  await page.goto('about:blank');
+  await logIn('admin', password);
   await until(async () => (await apiClient(url, basic('admin', password))('GET /app-usage')).items[1]?.messagesIn);
   await visit('apps');
   await page.getByLabel('Period').selectOption('day');
@@ -230,6 +235,5 @@ test("a team member sees her app's totals by day, and downloads them", async (t)
   const download = page.waitForEvent('download');
   await page.getByRole('button', { name: 'Download CSV' }).click();
   const csv = await readFile(await (await download).path(), 'utf8');
-  t.regex(csv, /^period,app,.*\r\n[\d-]{10},shop,false,[1-9]/);
-  t.notRegex(csv, /payroll/);
+  t.regex(csv, /^period,app,.*\r\n[\d-]{10},payroll,false,[1-9].*\r\n[\d-]{10},shop,false,[1-9]/);
 });

@@ -9,6 +9,7 @@ import test from 'ava';
 import type { AppTotal } from '../../../src/model/activity/app-report.ts';
 import { appNode } from '../../support/apps/node.ts';
 import { type ApiClient, basic } from '../../support/http.ts';
+import { ignore } from '../../support/stock-clients/client.ts';
 import { until } from '../../support/until.ts';
 
 const store = mkdtempSync(join(tmpdir(), 'callboard-totals-'));
@@ -63,7 +64,7 @@ test.serial('a stop loses no message that is acknowledged while the node shuts d
   const sending = (async () => {
     for (;;) if ((await wire.publish('shop/a', 'ten bytes.', { qos: 1 })) < 0x80) sent++;
   })();
-  sending.catch(() => {});
+  sending.catch(ignore);
   await until(() => sent > 20);
   await site.node.stop();
   await site.halt();
