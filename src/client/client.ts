@@ -10,6 +10,7 @@ import { checkName } from '../model/topics/topic.ts';
 import type { DestructiveCallName, ReplyOf, Request, RequestOf } from '../requests/request.ts';
 import { Access } from './access.ts';
 import { Actors } from './actors/actors.ts';
+import type { ActorTypes } from './actors/calls.ts';
 import { Admin } from './admin.ts';
 import {
   BROADCAST_OPTIONS,
@@ -331,10 +332,14 @@ export class Client {
   }
 
   /**
-   * Returns the keyed actors of the plugin with this name.
-   * @example const reply = await client.actors('accounts').ask('ada', { deposit: 5 });
+   * Returns the keyed actors of the plugin with this name. The type argument is the type of the plugin, or of its state.
+   * @example const balance = await client.actors<typeof accounts>('accounts').get('ada').deposit(5);
    */
-  actors<State = unknown>(name: string): Actors<State> {
+  actors<Plugin extends ActorTypes = never>(
+    name: [Plugin] extends [never] ? never : string,
+  ): Actors<Plugin['~actors']['state'], Plugin['~actors']['on']>;
+  actors<State = unknown>(name: string): Actors<State>;
+  actors(name: string): Actors {
     this.#checkOpen();
     if (!/^[A-Za-z][\w-]{0,63}$/.test(requiredName('name', name)))
       throw invalidOption(`name must be a plugin's name, not ${JSON.stringify(name)}`);

@@ -49,6 +49,7 @@ export {
   Actors,
   type ActorUpdate,
 } from './actors/actors.ts';
+export type { ActorCalls, ActorTypes } from './actors/calls.ts';
 export type { ActorFilters, ActorListOptions, ActorPage, ListedActor } from './actors/list.ts';
 export type { ActorMigration } from './actors/migration.ts';
 export {

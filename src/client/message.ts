@@ -162,3 +162,9 @@ function isPayload(payload: unknown): boolean {
 export function bufferOf(bytes: Uint8Array | null): Buffer | null {
   return bytes === null || Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
+
+/** Replaces any header of that name. */
+export const withHeader = (headers: OutgoingMessage['headers'], key: string, value: string): RecordHeader[] =>
+  recordHeaders(headers)
+    .filter((header) => header.key !== key)
+    .concat({ key, value: Buffer.from(value) });

@@ -18,8 +18,9 @@ import type { Join, Writer } from '../core/transaction/decide.ts';
 import { mayBeOwned } from '../model/components/components.ts';
 import { type Fault, fault, isFaultCode } from '../model/faults.ts';
 import type { NodeId, Offset, PartitionId, PartitionIndex } from '../model/ids.ts';
-import type { DocumentWrite } from '../model/metadata/documents.ts';
+import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
 import type { DocumentNamespace } from '../model/metadata/state-kinds.ts';
+import { QUEUE_DOCUMENTS, type QueueDefinition } from '../model/queues/named-queue.ts';
 import { coordinatorOfPartition, coordinatorOfScope } from '../model/queues/queue.ts';
 import type { Topic, TopicSettings } from '../model/topics/topic.ts';
 import { type ConfigTextChange, checkName } from '../model/topics/topic.ts';
@@ -48,6 +49,7 @@ export class Broker {
   readonly #ask: Ask;
   readonly #isStandalone: boolean;
   readonly #tracked = new Set<PartitionId>();
+  #queues = { version: -1, documents: [] as readonly MetadataDocument[] };
   #hasStartedMqtt = false;
   #mayLogCommits = false;
 
@@ -221,6 +223,14 @@ export class Broker {
     return this.topic(name, false).catch((error) =>
       faultOf(error).code === 'UNKNOWN_TOPIC' ? null : Promise.reject(error),
     );
+  }
+
+  /** @param waitMs how long to wait for a change of the queues, if there was none since the last call. */
+  async findQueue(name: string, waitMs = 0): Promise<QueueDefinition | undefined> {
+    const latest = await this.readDocuments(QUEUE_DOCUMENTS, this.#queues.version, waitMs);
+    if (latest.version > this.#queues.version) this.#queues = latest;
+    const document = this.#queues.documents.find(({ key }) => key === name);
+    return document && JSON.parse(document.json);
   }
 
   newProducer(): Promise<OfType<CatalogResponse, 'producer'>> {

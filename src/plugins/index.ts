@@ -1,26 +1,29 @@
 /** The public exports of `callboard/plugin`. See docs/guides/plugins.md. */
 /// <reference types="node" preserve="true" />
 
+import type { ActorTypes } from '../client/actors/calls.ts';
 import type { OutgoingMessage, Payload, Sent } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
 import type { Credentials, Identity, Origin } from '../model/access/access.ts';
 import type { BrokerEvent, RecordOrigin } from '../model/components/plugins.ts';
 import type { Backoff } from '../model/queues/queue.ts';
 import type { Layout } from '../records/values/layout.ts';
-import type { AlarmOptions, KeyedActor, KeyedBehavior } from './keyed/api.ts';
+import type { KeyedBehavior } from './keyed/api.ts';
+import type { StandardSchema } from './standard-schema.ts';
 
 export { UnrecoverableError } from '../client/jobs/unrecoverable.ts';
 export type { ActorAlarm } from '../model/components/keyed-actors.ts';
+export type { ActorHandlers, ActorJobOptions, AlarmOptions, JobAnswer, KeyedActor } from './keyed/api.ts';
+export { withInput } from './standard-schema.ts';
 export type {
-  AlarmOptions,
   Backoff,
   BrokerEvent,
-  KeyedActor,
   KeyedBehavior,
   OutgoingMessage,
   ReceivedMessage,
   RecordOrigin,
   Sent,
+  StandardSchema,
 };
 
 type Awaitable<T> = T | Promise<T>;
@@ -147,21 +150,6 @@ export interface ValueDecoder {
     message: Pick<ReceivedMessage, 'headers' | 'value'>,
     onUnreadable?: (reason: string) => void,
   ): boolean;
-}
-
-/** The part of https://standardschema.dev that is needed here. Zod, Valibot and ArkType implement it. */
-export interface StandardSchema<Output> {
-  readonly '~standard': {
-    validate(value: unknown): Awaitable<
-      | { readonly value: Output; readonly issues?: undefined }
-      | {
-          readonly issues: readonly {
-            readonly message: string;
-            readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-          }[];
-        }
-    >;
-  };
 }
 
 /** A JSON Schema of an object, or a Standard Schema. */
@@ -417,8 +405,8 @@ export function definePlugin<Inbox = never, Options = UntypedOptions>(
 }
 
 /** The argument of {@link defineActors}. */
-export interface ActorsDefinition<State, Options = UntypedOptions>
-  extends KeyedBehavior<State, Options>,
+export interface ActorsDefinition<State, Options = UntypedOptions, Name extends string = string>
+  extends KeyedBehavior<State, Options, Name>,
     Pick<Plugin<never, Options>, 'name' | 'options' | 'deadlineMs' | 'start' | 'stop'> {
   /** Returns the members that depend on the options, such as `from`. They replace those given here. */
   configure?(
@@ -427,20 +415,21 @@ export interface ActorsDefinition<State, Options = UntypedOptions>
 }
 
 /**
- * Makes a plugin that has a durable actor for each key, with its own state and alarms.
+ * Makes a plugin that has a durable actor for each key, with its own state and alarms. Give no type arguments, so that
+ * the types of the handlers are inferred, and annotate the result of `initial` instead.
  * @example
  * export default defineActors({
  *   name: 'counters',
  *   initial: () => ({ count: 0 }),
- *   receive: (message, self) => self.reply(++self.state.count),
+ *   on: { add: (self, by: number) => (self.state.count += by) },
  * });
  */
-export function defineActors<State, Options = UntypedOptions>(
-  definition: ActorsDefinition<State, Options>,
-): Plugin<never, Options> {
-  const { configure, ...declared } = definition;
+export function defineActors<State, Options = UntypedOptions, Name extends string = string, On = unknown>(
+  definition: ActorsDefinition<State, Options, Name> & { readonly on?: On },
+): Plugin<never, Options> & ActorTypes<State, On> {
+  const { configure, ...declared } = definition as ActorsDefinition<State, Options>;
   const pluginOf = ({ name, options, deadlineMs, start, stop, ...actors }: typeof declared) =>
-    ({ name, options, deadlineMs, start, stop, actors }) as Plugin<never, Options>;
+    ({ name, options, deadlineMs, start, stop, actors }) as Plugin<never, Options> & ActorTypes<State, On>;
   if (configure === undefined) return pluginOf(declared);
   return {
     ...pluginOf(declared),

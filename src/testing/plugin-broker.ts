@@ -14,12 +14,15 @@ import { isInbox } from '../model/components/keyed-actors.ts';
 import { type Fault, fault, ok } from '../model/faults.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../model/ids.ts';
 import type { NewMessage, PublishOutcome } from '../model/message.ts';
-import type { MetadataDocument } from '../model/metadata/documents.ts';
+import type { DocumentWrite, MetadataDocument } from '../model/metadata/documents.ts';
+import { nativeSettings, QUEUE_DOCUMENTS } from '../model/queues/named-queue.ts';
 import { TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../model/topics/topic.ts';
 import type { Ask } from '../plugins/broker.ts';
 import type { ActorAddress } from '../plugins/index.ts';
+import type { JobSetup } from '../plugins/job-setup.ts';
 import { buildBatch, messageAt, runsOf } from '../plugins/worker/records.ts';
 import type { RequestOf } from '../requests/request.ts';
+import type { Validate } from '../schemas/formats/format.ts';
 
 /** The only request to a group's coordinator: that for its committed offsets. */
 type OffsetsRequest = { readonly type: 'ask'; readonly ask: RequestOf<'committed'> };
@@ -30,6 +33,7 @@ type Request =
   | MetadataRequest
   | PartitionRequest
   | PluginGatewayRequest
+  | JobSetup
   | { readonly type: 'queueRequest' };
 
 const READ_MESSAGES_MAX = 1_000;
@@ -39,6 +43,8 @@ export class MemoryBroker {
   readonly published: ReceivedMessage[] = [];
   /** Those that the plugin has committed. */
   readonly offsets = new Map<PartitionId, Offset>();
+  /** The checks of values, by topic. */
+  readonly schemas = new Map<string, Validate>();
   readonly #partitions: number;
   readonly #now: () => number;
   readonly #topics = new Map<string, Topic>();
@@ -77,9 +83,21 @@ export class MemoryBroker {
     return topic;
   }
 
+  /** Creates a job queue with the default settings. */
+  setUpJobs(name: string): object {
+    const json = JSON.stringify({ settings: { ...nativeSettings(name, { jobs: true }), jobs: true } });
+    this.topic(name, 1);
+    return this.#write(QUEUE_DOCUMENTS, [{ key: name, json }]);
+  }
+
+  schemaFault({ topic, value }: NewMessage): Fault | null {
+    const problem = value && this.schemas.get((this.topics[topic] as Topic).name)?.(Buffer.from(value), false);
+    return problem ? fault('REJECTED_RECORD', `the value does not match the topic's schema: ${problem}`) : null;
+  }
+
   append(message: NewMessage): ReceivedMessage | Fault {
     const topic = this.topics[message.topic] as Topic;
-    const admitted = admit(message, topic, this.#now(), 0);
+    const admitted = this.schemaFault(message) ?? admit(message, topic, this.#now(), 0);
     if ('code' in admitted) return admitted;
     const log = this.#logs[admitted.log] as ReceivedMessage[];
     const { partition, timestamp } = admitted;
@@ -119,14 +137,17 @@ export class MemoryBroker {
       case 'alter':
       case 'create':
         return { type: 'changed', topic: this.topic(request.name, request.partitions, request.settings) };
+      case 'setUpJobs':
+        return this.setUpJobs(request.name);
       case 'publish':
+        if (request.interceptOnly) return { type: 'intercepted', results: request.messages.map(this.#check) };
         return { type: 'published', outcomes: request.messages.map((message) => this.publish(message)) };
       case 'readDocuments': {
         const version = this.#documents.has(request.namespace) ? this.#version : 0;
         return { type: 'documents', version, documents: this.documents(request.namespace) };
       }
       case 'writeDocuments':
-        return this.#write(request);
+        return this.#write(request.namespace, request.writes);
       case 'read':
         return { type: 'records', ...this.#read(id(Number(actor.split('/')[1])), request) };
       case 'confirm':
@@ -142,8 +163,9 @@ export class MemoryBroker {
         return { type: 'pluginResult', result: ok(node) };
       case 'leads':
         return { type: 'pluginResult', result: ok(true) };
-      case 'checkLogs':
       case 'checkedTopics':
+        return { type: 'pluginResult', result: ok([...this.schemas.keys()]) };
+      case 'checkLogs':
       case 'denyActors':
       case 'findGuards':
         return { type: 'pluginResult', result: ok([]) };
@@ -162,6 +184,11 @@ export class MemoryBroker {
     }
   }
 
+  readonly #check = (message: NewMessage): object => {
+    const refusal = this.schemaFault(message);
+    return refusal ? { ok: false, fault: refusal } : ok(message);
+  };
+
   #read(partition: PartitionId, { offset, bytesMax }: Extract<PartitionRequest, { type: 'read' }>): object {
     const [run = []] = runsOf(this.log(partition).slice(offset, offset + READ_MESSAGES_MAX), bytesMax);
     if (run.length === 0) return { bytes: new Uint8Array(0), next: offset };
@@ -170,7 +197,7 @@ export class MemoryBroker {
     return { bytes, next: offset + run.length };
   }
 
-  #write({ namespace, writes }: Extract<CatalogRequest, { type: 'writeDocuments' }>): object {
+  #write(namespace: string, writes: readonly DocumentWrite[]): object {
     const documents = this.#documents.get(namespace) ?? new Map<string, MetadataDocument>();
     const versionOf = (key: string): number => documents.get(key)?.version ?? 0;
     if (writes.some(({ key, ifVersion = versionOf(key) }) => ifVersion !== versionOf(key)))

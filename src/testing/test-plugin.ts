@@ -5,8 +5,10 @@ import { serialize } from 'node:v8';
 import type { LedPartition, PluginOutcome, Rejection } from '../../actors/plugins/contract.ts';
 import { deferred } from '../../runtime/platform/promises.ts';
 import { payloadOf } from '../base/strict-json.ts';
+import { type ActorCalls, type ActorTypes, callsOf, callValueOf, parseCallValue } from '../client/actors/calls.ts';
 import { CallboardError } from '../client/errors.ts';
-import type { OutgoingMessage } from '../client/message.ts';
+import type { JobTypes, UntypedJobs } from '../client/jobs/types.ts';
+import { type OutgoingMessage, withHeader } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
 import { ANONYMOUS } from '../model/access/access.ts';
 import { REQUEST_ID } from '../model/components/actor-requests.ts';
@@ -21,7 +23,7 @@ import type { BrokerEvent, RecordOrigin } from '../model/components/plugins.ts';
 import { id, type NodeId, type Offset, type PartitionId } from '../model/ids.ts';
 import { MIB } from '../model/limits.ts';
 import { Broker } from '../plugins/broker.ts';
-import type { ActorAddress, Identity, Login, Plugin, Timer } from '../plugins/index.ts';
+import type { ActorAddress, Identity, Login, Plugin, Timer, ValueSchema } from '../plugins/index.ts';
 import { type ConsumePlan, namesOf, planOf, stateTopicOf } from '../plugins/worker/consume-plan.ts';
 import { type Configured, configure, expect } from '../plugins/worker/definition.ts';
 import { isError, stackOf } from '../plugins/worker/handler-failures.ts';
@@ -37,8 +39,10 @@ import { type Stall, type WorkerCall, withStall } from '../plugins/worker-protoc
 import { BATCH_HEADER_BYTES } from '../records/batch.ts';
 import { PROPERTY, REPLY_ERROR } from '../records/properties.ts';
 import { Records } from '../records/record.ts';
+import { formatOf } from '../schemas/registry.ts';
 import { ManualClock } from './manual-clock.ts';
 import { MemoryBroker } from './plugin-broker.ts';
+import { runJob, type TestedJobHandlers } from './plugin-jobs.ts';
 
 export interface TestPluginOptions {
   /** The plugin's options, as an operator would give them. */
@@ -47,7 +51,14 @@ export interface TestPluginOptions {
   readonly now?: number;
   /** The number of partitions of each topic. Default: 1. */
   readonly partitions?: number;
+  /** The schemas of topics' values, as text or parsed. A message that does not match is refused. The default type is `JSON`. */
+  readonly schemas?: Readonly<
+    Record<string, { readonly type?: ValueSchema['type']; readonly schema: string | object }>
+  >;
 }
+
+/** The options of a message to a tested actor. */
+export type TestedSendOptions = Pick<OutgoingMessage, 'headers'> & { readonly requestId?: string };
 
 export interface Interception {
   /** The record as it is stored, or null if it was rejected. */
@@ -68,9 +79,9 @@ export interface TestedActor<State = unknown> {
   /** Set while a failed message or alarm waits for the clock to advance. */
   readonly retry: ActorSnapshot['retry'];
   readonly lastFailure: ActorSnapshot['lastFailure'];
-  send(value?: unknown, options?: { readonly requestId?: string }): Promise<void>;
+  send(value?: unknown, options?: TestedSendOptions): Promise<void>;
   /** Resolves with the reply. Rejects with RESPONDER_FAILED if the handler fails, without waiting for the retries. */
-  ask(value?: unknown, options?: { readonly requestId?: string }): Promise<ReceivedMessage>;
+  ask(value?: unknown, options?: TestedSendOptions): Promise<ReceivedMessage>;
 }
 
 const NODE = id<NodeId>(1);
@@ -86,21 +97,25 @@ const NO_BYTES = new Uint8Array(0);
  * await plugin.consume({ topic: 'readings', key: 'a', value: '{"temp":21}' });
  * assert.deepEqual(plugin.store().get('a'), { count: 1, mean: 21 });
  */
-export async function testPlugin<Inbox, Options>(
-  plugin: Plugin<Inbox, Options>,
-  { options = {}, now = Date.now(), partitions = 1, ...unknown }: TestPluginOptions = {},
-): Promise<TestedPlugin<Inbox>> {
+export async function testPlugin<Inbox, Options, On = unknown>(
+  plugin: Plugin<Inbox, Options> & Partial<ActorTypes<unknown, On>>,
+  { options = {}, now = Date.now(), partitions = 1, schemas = {}, ...unknown }: TestPluginOptions = {},
+): Promise<TestedPlugin<Inbox, On>> {
   const [misplaced] = Object.keys(unknown);
-  expect(misplaced === undefined, 'an option of testPlugin', misplaced, 'options, now or partitions');
+  expect(misplaced === undefined, 'an option of testPlugin', misplaced, 'options, now, partitions or schemas');
   expect(Number.isSafeInteger(now) && now >= 0, 'now', now, 'a time in Unix ms');
   expect(Number.isInteger(partitions) && partitions >= 1 && partitions <= 1_000, 'partitions', partitions, '1 to 1000');
   // A test that imports a plugin which was compiled to CommonJS, as tsx does, gets the whole module.
   const { default: defined = plugin } = (plugin ?? {}) as { readonly default?: typeof plugin };
-  const tested = new TestedPlugin<Inbox>(
-    await configure(defined, JSON.parse(JSON.stringify(options))),
-    now,
-    partitions,
-  );
+  const configured = await configure(defined, JSON.parse(JSON.stringify(options)));
+  const clock = new ManualClock(now);
+  const broker = new MemoryBroker(partitions, () => clock.now());
+  for (const [topic, { type: schemaType = 'JSON', schema }] of Object.entries(schemas)) {
+    expect(schema !== undefined, `schemas.${topic}.schema`, schema, 'a schema');
+    const text = typeof schema === 'string' ? schema : JSON.stringify(schema);
+    broker.schemas.set(topic, (await formatOf({ schemaType })).compile({ text, references: [] }));
+  }
+  const tested = new TestedPlugin<Inbox, On>(configured, clock, broker);
   await tested.restart();
   return tested;
 }
@@ -109,7 +124,7 @@ export async function testPlugin<Inbox, Options>(
  * Each method resolves once the plugin is idle. If a handler throws where a node would restart the plugin, it is
  * restarted here too, and the method rejects with the error.
  */
-export class TestedPlugin<Inbox = never> {
+export class TestedPlugin<Inbox = never, On = unknown> {
   readonly logs: { readonly level: 'debug' | 'info' | 'warn' | 'error'; readonly text: string }[] = [];
   /** What restarted the plugin, and the errors of its interceptor, logins, events and `receive`. */
   readonly crashes: unknown[] = [];
@@ -117,6 +132,7 @@ export class TestedPlugin<Inbox = never> {
   #plan: ConsumePlan | undefined;
   readonly #clock: ManualClock;
   readonly #broker: MemoryBroker;
+  readonly #finishedJobs = new Set<ReceivedMessage>();
   #asks = 0;
   /** By `state topic/partition`. */
   readonly #stores = new Map<string, StoredValues>();
@@ -129,11 +145,11 @@ export class TestedPlugin<Inbox = never> {
   #isDown = false;
 
   /** Use {@link testPlugin} instead. */
-  constructor(configured: Configured, now: number, partitions: number) {
+  constructor(configured: Configured, clock: ManualClock, broker: MemoryBroker) {
     this.#configured = configured;
     this.#plan = planOf(configured.definition);
-    this.#clock = new ManualClock(now);
-    this.#broker = new MemoryBroker(partitions, () => this.now);
+    this.#clock = clock;
+    this.#broker = broker;
   }
 
   /** The manual clock, in Unix ms. */
@@ -200,8 +216,8 @@ export class TestedPlugin<Inbox = never> {
       const store = [...this.#stores.values()].find((values) => values.has(key));
       return store && snapshotOf(key, store.get(key) as string, store.get(PARTITION_KEY));
     };
-    const send = async (value: unknown, requestId: string | undefined, others = {}) => {
-      const headers = { ...others, ...(requestId !== undefined && { [REQUEST_ID]: requestId }) };
+    const send = async (value: unknown, { requestId, headers: given = [] }: TestedSendOptions = {}) => {
+      const headers = requestId === undefined ? given : withHeader(given, REQUEST_ID, requestId);
       await this.consume({ topic: inbox, key, value: payloadOf(value, 'value'), headers });
     };
     return {
@@ -221,10 +237,11 @@ export class TestedPlugin<Inbox = never> {
       get retry() {
         return read()?.retry;
       },
-      send: (value, options) => send(value, options?.requestId),
+      send,
       ask: async (value, options) => {
         const asked = String(++this.#asks);
-        await send(value, options?.requestId, { [PROPERTY.replyTo]: reply, [PROPERTY.correlationId]: asked });
+        const headers = withHeader(options?.headers, PROPERTY.replyTo, reply);
+        await send(value, { ...options, headers: withHeader(headers, PROPERTY.correlationId, asked) });
         const answer = this.#broker.published.findLast(
           (one) => one.topic === reply && one.header(PROPERTY.correlationId) === asked,
         );
@@ -232,6 +249,25 @@ export class TestedPlugin<Inbox = never> {
         throw new CallboardError('RESPONDER_FAILED', answer?.header(REPLY_ERROR) ?? read()?.retry?.error ?? 'no reply');
       },
     };
+  }
+
+  /** Makes typed calls of an actor, like `get` of `client.actors()`. A call rejects like {@link TestedActor.ask}. */
+  get(key: string): ActorCalls<On, TestedSendOptions> {
+    const { ask } = this.actor(key);
+    return callsOf(async (input, options) => parseCallValue((await ask(callValueOf(input, 'input'), options)).value));
+  }
+
+  /**
+   * Creates a job queue, and runs the plugin's jobs in it that have a handler, also those that their answers cause. Each job
+   * runs once and without its delay, so a handler that throws fails its job for good. Other jobs wait for a later call.
+   */
+  async work<Types extends JobTypes<Types> = UntypedJobs>(queue: string, handlers: NoInfer<TestedJobHandlers<Types>>) {
+    this.#broker.setUpJobs(queue);
+    for (const job of this.#broker.published) {
+      if (job.topic !== queue || this.#finishedJobs.has(job)) continue;
+      if (await runJob(this.#broker, job, handlers, this.now)) this.#finishedJobs.add(job);
+      await this.#settle();
+    }
   }
 
   /** Appends messages to their topics, without interceptors, and lets the plugin consume them. */
@@ -265,6 +301,8 @@ export class TestedPlugin<Inbox = never> {
       const record = messageAt(records, topic, -1);
       const routes = record.headers.flatMap((header) => parseRoute(header) ?? []);
       const { key, value, headers, timestamp } = record;
+      const invalid = this.#broker.schemaFault({ key, value, headers, topic: this.#broker.topic(topic).id });
+      if (invalid !== null) return this.#settle().then(() => ({ ...result, rejected: invalid.message }));
       const stored = this.#append(topic, { ...draft, key, value, headers });
       const copy = { key, value, timestamp, headers: headers.filter((header) => header.key !== ROUTE_HEADER) };
       for (const route of routes) this.#append(route.topic, { ...copy, ...route, partition: id(route.partition) });

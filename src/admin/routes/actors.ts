@@ -5,7 +5,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { isJson } from '../../base/json.ts';
 import { deleteActor, migrateActor, migrateAllActors, setActor, skipMessage } from '../../client/actors/operations.ts';
 import { CallboardError } from '../../client/errors.ts';
-import { REPLY_REPEATED, REQUEST_ID_CHARS_MAX } from '../../model/components/actor-requests.ts';
+import { CALL, REPLY_REPEATED, REQUEST_ID_CHARS_MAX } from '../../model/components/actor-requests.ts';
 import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { PROPERTY } from '../../records/properties.ts';
@@ -23,6 +23,12 @@ const REPEATED_HEADER = 'callboard-repeated';
 const keyText = (description: string) => Type.String({ default: '', maxLength: KIB, description });
 const KEY = { key: Type.String({ minLength: 1, maxLength: KIB }) };
 const CHANGE = { access: 'delegated', query: KEY, body: DRY_RUN } as const;
+const ADDRESS = {
+  ...KEY,
+  call: Type.Optional(
+    Type.String({ description: 'The handler for a typed call. The body is then its input as JSON.' }),
+  ),
+};
 const MESSAGE = {
   access: 'delegated',
   rawBody: "The message's value.",
@@ -32,13 +38,16 @@ const MESSAGE = {
   },
 } as const;
 
-function messageOf({ body, headers, url, raw }: FastifyRequest, session: Session) {
+function messageOf({ body, headers, url, raw }: FastifyRequest, session: Session, call: string | undefined) {
   session.takeActorMemory(((body as Buffer | undefined)?.length ?? 0) + url.length + raw.rawHeaders.join().length);
   const { 'idempotency-key': id, 'content-type': type } = headers;
   return {
     value: (body as Buffer | undefined)?.length ? body : null,
     options: {
-      headers: type === undefined ? [] : { [PROPERTY.contentType]: type },
+      headers: {
+        ...(type !== undefined && { [PROPERTY.contentType]: type }),
+        ...(call !== undefined && { [CALL]: call }),
+      },
       // Node decodes a header as Latin-1, and other clients send an id as UTF-8.
       requestId: id === undefined ? undefined : requestIdOf(Buffer.from(String(id), 'latin1')),
     },
@@ -166,9 +175,9 @@ export function actorRoutes(api: Api): void {
 
   api.post(
     '/plugins/:name/actor/send',
-    { ...MESSAGE, summary: 'Send a message to a keyed actor', query: KEY, status: 202 },
+    { ...MESSAGE, summary: 'Send a message to a keyed actor', query: ADDRESS, status: 202 },
     async ({ session, params, query, request, reply }): Promise<void> => {
-      const { value, options } = messageOf(request, session);
+      const { value, options } = messageOf(request, session, query.call);
       session.require('write', { type: 'topic', name: actorTopicsOf(params.name).inbox });
       await session
         .withSharedClient((client) => client.actors(params.name).send(query.key, value, options))
@@ -182,7 +191,7 @@ export function actorRoutes(api: Api): void {
       ...MESSAGE,
       summary: 'Send a message to a keyed actor, and return its reply',
       query: {
-        ...KEY,
+        ...ADDRESS,
         waitMs: Type.Integer({
           default: 30_000,
           minimum: 1,
@@ -195,7 +204,7 @@ export function actorRoutes(api: Api): void {
       },
     },
     async ({ session, params, query, request, reply }): Promise<Bytes> => {
-      const { value, options } = messageOf(request, session);
+      const { value, options } = messageOf(request, session, query.call);
       const topics = actorTopicsOf(params.name);
       session.require('write', { type: 'topic', name: topics.inbox });
       const { replyTo, waitMs: timeoutMs } = query;

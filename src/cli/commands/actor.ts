@@ -13,7 +13,7 @@ import {
   setActor,
   skipMessage,
 } from '../../client/actors/operations.ts';
-import { REPLY_REPEATED } from '../../model/components/actor-requests.ts';
+import { CALL, REPLY_REPEATED } from '../../model/components/actor-requests.ts';
 import type { ActorSnapshot } from '../../model/components/keyed-actors.ts';
 import { MIB } from '../../model/limits.ts';
 import { countText } from '../../model/operations/impact-text.ts';
@@ -87,13 +87,16 @@ function askCommand(context: CommandContext): Command {
   return ofActor(
     'ask',
     'Send a message to an actor, and print its reply.',
-    `orders A-17 '{"type":"pay"}' --request-id pay-17`,
+    `orders A-17 --call pay '{"amount":30}' --request-id pay-17`,
   )
     .argument('[value]', "the message's value")
+    .option('--call <handler>', 'make a typed call, whose input is the value as JSON')
     .option('--request-id <id>', 'a repeat with this id is not handled again, and prints the first reply')
-    .action(async (name: string, key: string, value: string | undefined, { requestId }, self: Command) => {
+    .action(async (name: string, key: string, value: string | undefined, { requestId, call }, self: Command) => {
       const answer = await withTimedClient(self, context, (client, limits) =>
-        client.actors(name).ask(key, value, { ...limits, requestId }),
+        client
+          .actors(name)
+          .ask(key, value, { ...limits, requestId, headers: call === undefined ? [] : { [CALL]: call } }),
       );
       const reply = answer.text();
       const repeated = answer.header(REPLY_REPEATED) !== undefined;

@@ -20,7 +20,7 @@ import {
   snapshotOf,
 } from '../../model/components/keyed-actors.ts';
 import { CallboardError, invalidOption, toError } from '../errors.ts';
-import { type OutgoingMessage, recordHeaders, type Sent } from '../message.ts';
+import { type OutgoingMessage, type Sent, withHeader } from '../message.ts';
 import type { CallOptions } from '../network/call.ts';
 import type { ReconnectingConnection } from '../network/reconnecting-connection.ts';
 import { CALL_OPTIONS, callOptions, checkOptions, pick, rulesOf, STRICT_CALL_OPTIONS } from '../option-check.ts';
@@ -29,6 +29,7 @@ import type { RequestOptions } from '../queue/request-reply.ts';
 import type { ReceivedMessage } from '../received-message.ts';
 import type { Topics } from '../topics.ts';
 import { pause } from '../wait.ts';
+import { type ActorCalls, callsOf, callValueOf, parseCallValue, type UntypedHandlers } from './calls.ts';
 import { type ActorListOptions, type ActorPage, hasFilter, listActors, matcherOf, type Readings } from './list.ts';
 import { type ActorMigration, migrateAll } from './migration.ts';
 import { StateTopic } from './state-topic.ts';
@@ -104,7 +105,7 @@ const OPEN_LIST_MS = 30_000;
 const openLists = new WeakMap<ReconnectingConnection, WeakRef<OpenList>>();
 
 /** The keyed actors of one plugin. A value that is neither text nor bytes is sent as JSON. */
-export class Actors<State = unknown> {
+export class Actors<State = unknown, On = UntypedHandlers> {
   readonly name: string;
   readonly #host: ActorsHost;
 
@@ -112,6 +113,19 @@ export class Actors<State = unknown> {
   constructor(host: ActorsHost, name: string) {
     this.name = name;
     this.#host = host;
+  }
+
+  /**
+   * Returns the handlers of an actor's `on` as methods. Each works like {@link ask}, and resolves with the handler's result.
+   * @example const status = await client.actors<typeof saga>('saga').get('A-17').place(order, { requestId: 'place' });
+   */
+  get(key: string): ActorCalls<On, ActorAskOptions> {
+    return callsOf(async (input, options) => parseCallValue((await this.ask(key, inputOf(input), options)).value));
+  }
+
+  /** Like {@link get}, but each method works like {@link send}. */
+  sendTo(key: string): ActorCalls<On, ActorSendOptions, Promise<ActorSent>> {
+    return callsOf(async (input, options) => this.send(key, inputOf(input), options));
   }
 
   /**
@@ -299,6 +313,8 @@ function validated<T>(encode: () => T): T {
   }
 }
 
+const inputOf = (input: unknown): string | null => validated(() => callValueOf(input, 'input'));
+
 export function checkKey(key: unknown): void {
   if (typeof key === 'string' && key.startsWith(REPLY_KEY_PREFIX))
     throw invalidOption(`the keys that start with ${JSON.stringify(REPLY_KEY_PREFIX)} are reserved`);
@@ -316,8 +332,7 @@ function withRequestId(headers: Headers, id: string | undefined): Headers {
     throw invalidOption(
       `a request id must be text of 1 to ${REQUEST_ID_CHARS_MAX} characters, not the ${typeof id} "${String(id).slice(0, 40)}"`,
     );
-  const others = recordHeaders(headers).filter(({ key }) => key !== REQUEST_ID);
-  return [...others.map(({ key, value }) => [key, value] as const), [REQUEST_ID, id]];
+  return withHeader(headers, REQUEST_ID, id);
 }
 
 /** @throws CallboardError INVALID_OPTION */

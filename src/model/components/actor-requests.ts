@@ -1,6 +1,15 @@
 /** What callers and operators ask of keyed actors, beyond plain messages. Part of the data format. */
 import { REPLY_KEY_PREFIX } from './keyed-actors.ts';
 
+/** A message in the inbox with this header is a typed call. The header names the handler, and the value is its input as JSON. */
+export const CALL = 'actor-call';
+export const HANDLER_NAME_HELP =
+  'up to 64 letters, digits, _, $, . or -, other than then, toJSON and the members of Object.prototype';
+
+/** JavaScript looks the excluded names up on any object, so a caller's object cannot have methods of those names. */
+export const isHandlerName = (name: unknown): name is string =>
+  typeof name === 'string' && /^[\w$.-]{1,64}$/.test(name) && !(name in {}) && name !== 'then' && name !== 'toJSON';
+
 /** A message with this header is handled once for each actor and id. A repeat gets the first reply. */
 export const REQUEST_ID = 'actor-request-id';
 export const REQUEST_ID_CHARS_MAX = 256;
@@ -15,7 +24,7 @@ export const REPLY_REFUSED = 'reply-refused';
 export interface KeptReply {
   /** In the partition's steady time. */
   readonly until: number;
-  /** Of the request's value. */
+  /** Of the request's value, and of the handler's name in a typed call. */
   readonly checksum: number;
   /** Base64. */
   readonly value: string | null;

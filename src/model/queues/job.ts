@@ -9,6 +9,7 @@ import type { RecordHeader } from '../../records/record.ts';
 import { id, type PartitionIndex } from '../ids.ts';
 import { KIB } from '../limits.ts';
 import { parseQuantity, TIME_UNITS } from '../units.ts';
+import { deadLetterTopicOf } from './named-queue.ts';
 
 export const JOB = {
   name: 'job.name',
@@ -51,6 +52,9 @@ export interface JobOutcome {
 }
 
 export const resultsTopicOf = (queue: string): string => `${queue}.results`;
+
+/** The topics to which a job queue with the default settings copies its finished jobs. */
+export const outcomeTopicsOf = (queue: string): string[] => [resultsTopicOf(queue), deadLetterTopicOf(queue)];
 
 /** A job queue takes the topic of its name, which must not be one that another queue needs. */
 export const jobQueueNameProblem = (name: string): string | undefined =>

@@ -18,6 +18,7 @@ import type { ReceivedMessage } from '../../client/received-message.ts';
 import {
   type ActorChange,
   type ActorChanged,
+  CALL,
   CHANGE_VALID_MS,
   type KeptReply,
   NOTHING_TO_SKIP,
@@ -29,6 +30,7 @@ import { type ActorRecord, decodeActor, STATE_BYTES_MAX } from '../../model/comp
 import type { Fault } from '../../model/faults.ts';
 import { KIB } from '../../model/limits.ts';
 import { retryDelayMs } from '../../model/queues/queue-settings.ts';
+import { isThenable } from '../worker/definition.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { Stall } from '../worker-protocol.ts';
 import {
@@ -42,6 +44,7 @@ import {
 } from './alarm-set.ts';
 import { applyChange } from './changes.ts';
 import type { CrashFinder } from './crash-finder.ts';
+import { dispatch } from './dispatch.ts';
 import { type Queued, queuedOf, storedOf } from './envelope.ts';
 import { bytesOf, Mailbox, MESSAGE_OVERHEAD_BYTES } from './mailbox.ts';
 import { ACTOR_BYTES, type ActorMemory, EXISTING_MARGIN_BYTES, NO_MEMORY } from './memory.ts';
@@ -114,16 +117,14 @@ interface Outcome {
 
 export type Status = 'running' | 'ready' | 'needsRead' | 'resting';
 
-const isPromise = (value: unknown): value is PromiseLike<unknown> =>
-  typeof (value as PromiseLike<unknown> | undefined)?.then === 'function';
-
 const requestIdOf = (message: ReceivedMessage): string | undefined =>
   message.headers.length === 0 ? undefined : message.header(REQUEST_ID) || undefined;
 
 const sizeOf = (key: string, { version, state, extra }: ActorRecord): number =>
   version === 0 ? 0 : ACTOR_BYTES + key.length + state.length + ALARM_BYTES * (extra?.alarms?.length ?? 0);
 
-const checksumOf = ({ value }: ReceivedMessage): number => crc32c(value ?? NO_BYTES, 0);
+const checksumOf = (message: ReceivedMessage): number =>
+  crc32c(message.value ?? NO_BYTES, crc32c(Buffer.from(message.header(CALL) ?? ''), 0));
 
 /** A late handler cannot be cancelled, but its turn is abandoned, so nothing that it does is stored. */
 function within(deadlineMs: number, result: unknown): Promise<unknown> {
@@ -361,7 +362,7 @@ export class Activation {
     if (text === undefined) return false;
     const { checksum, value, error }: KeptReply = JSON.parse(text);
     if (checksum !== checksumOf(message)) {
-      this.#refuse(message, `the request id ${quoteShort(requestId)} was used with another value`);
+      this.#refuse(message, `the request id ${quoteShort(requestId)} was used with another value or handler`);
       return true;
     }
     const bytes = value === null ? null : Buffer.from(value, 'base64');
@@ -372,19 +373,14 @@ export class Activation {
 
   #call(queued: Queued): Promise<void> | undefined {
     const { tools } = this.#scope;
-    const { behavior } = tools;
     const alarm = alarmNameOf(tools, queued.message);
     const trace = startTrace(tools.name, this.key, queued.message);
     let turn: Turn | undefined;
     try {
-      if (alarm !== undefined && behavior.alarm === undefined)
-        throw new TypeError('an alarm is due, but there is no alarm handler');
       turn = new Turn(this.#scope, this.key, this.#record, alarm !== undefined, this.#attemptOf(queued.message));
-      const result =
-        trace === undefined
-          ? this.#handle(queued, turn, alarm)
-          : trace.run(this.#handle.bind(this, queued, turn, alarm));
-      if (this.#checksOutputs || isPromise(result)) return this.#await(queued, turn, result, trace);
+      const handle = dispatch.bind(null, tools, turn, queued.message, alarm);
+      const result = trace === undefined ? handle() : trace.run(handle);
+      if (this.#checksOutputs || isThenable(result)) return this.#await(queued, turn, result, trace);
       this.#succeeded(queued, this.#outcomeOf(queued, turn, trace));
       trace?.end();
     } catch (error) {
@@ -393,11 +389,6 @@ export class Activation {
       this.#failed(queued, error);
     }
     return undefined;
-  }
-
-  #handle({ message }: Queued, turn: Turn, alarm: string | undefined): unknown {
-    const { behavior } = this.#scope.tools;
-    return alarm === undefined ? behavior.receive(message, turn) : behavior.alarm?.(turn, alarm);
   }
 
   /** A retry is checked too, or a topic that stays full would make each one run twice. */

@@ -34,7 +34,7 @@ export function withAlarm(record: ActorRecord, name: string, time: number, every
   if (isPlain && extra?.alarms === undefined) return { alarm, version, state, retry, extra };
   const alarms = (extra?.alarms ?? []).filter(([other]) => other !== name);
   if (!isPlain && time !== 0) alarms.push([name, time, everyMs]);
-  if (alarms.length > ALARMS_MAX) throw new RangeError(`an actor can have ${ALARMS_MAX} named alarms`);
+  if (alarms.length > ALARMS_MAX) throw new RangeError(`an actor can have ${ALARMS_MAX} named alarms and awaited jobs`);
   return { alarm, version, state, retry, extra: { ...extra, alarms: alarms.length > 0 ? alarms : undefined } };
 }
 

@@ -17,6 +17,7 @@ import { faultOf } from '../broker.ts';
 import { deadLettersOf } from '../worker/dead-letters.ts';
 import { type Draft, draftOf, type Output } from '../worker/publisher.ts';
 import { seal } from './envelope.ts';
+import { checkJob, type FoundQueues } from './jobs.ts';
 import type { KeyedTools } from './tools.ts';
 import { traceHeadersOf, withTrace } from './trace.ts';
 
@@ -69,6 +70,7 @@ export class Outputs {
   readonly #repartition: Topic;
   readonly #spread: number;
   readonly #topics = new Map<string, Topic | null>();
+  readonly #queues: FoundQueues = new Map();
 
   /** @param spread chooses the partition of the messages without a key. */
   constructor(tools: KeyedTools, repartition: Topic, spread: number) {
@@ -83,6 +85,7 @@ export class Outputs {
     const drafts: (Draft | DirectReply | Fault | null)[] = [];
     for (const message of messages)
       if ('request' in message) drafts.push(await this.#draftOf(message));
+      else if ('isJob' in message) drafts.push(await checkJob(this.#tools, message, this.#queues));
       else
         drafts.push(
           message.topic !== topics.inbox && isInbox(message.topic) ? await this.#ifStarted(message) : message,

@@ -1,17 +1,19 @@
-/** Copies one partition of the inbox, of a topic in `from` or of the retry topic to the repartition topic, exactly once. */
+/** Copies one partition of the inbox, of another source such as a topic in `from`, or of the retry topic to the repartition topic, exactly once. */
 
 import { isUtf8 } from 'node:buffer';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { errorText } from '../../client/queue/content.ts';
 import type { ReceivedMessage } from '../../client/received-message.ts';
+import { readsTopic } from '../../model/components/components.ts';
 import { ACTOR_KEY_HELP, isActorKey } from '../../model/components/keyed-actors.ts';
 import { UNVERIFIED_ORIGIN } from '../../model/components/plugins.ts';
 import type { Offset } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
 import { contentBytes } from '../../model/message.ts';
+import { outcomeTopicsOf } from '../../model/queues/job.ts';
 import { OMITTED_HEADER } from '../../model/topics/derived-topics.ts';
 import type { Topic } from '../../model/topics/topic.ts';
-import { expect } from '../worker/definition.ts';
+import { expect, listOf } from '../worker/definition.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
 import type { Output } from '../worker/publisher.ts';
@@ -20,6 +22,7 @@ import type { Cursor } from '../worker/tailer.ts';
 import type { Stall } from '../worker-protocol.ts';
 import type { CrashFinder } from './crash-finder.ts';
 import { seal } from './envelope.ts';
+import { answerMessageOf } from './jobs.ts';
 import { type Failure, Outputs } from './outputs.ts';
 import { readBytesAfter } from './read-size.ts';
 import type { KeyedTools } from './tools.ts';
@@ -115,6 +118,9 @@ export class SourceCursor implements Cursor {
     const sealed: Output[] = [];
     const failures: Failure[] = [];
     const isRedriven = this.#partition.topic.name === plan.retryTopic;
+    const source = this.#partition.topic.name;
+    const hasAnswers = behavior.jobs?.flatMap(outcomeTopicsOf).includes(source) === true;
+    const hasMessages = !hasAnswers || readsTopic({ ...plan, reads: listOf(behavior.from?.topics) }, source);
     const [now, endsAt] = [clock.now(), performance.now() + TRANSACTION_MS];
     let bytes = 0;
     for (let read = messages.next(); !read.done; read = messages.next()) {
@@ -123,9 +129,10 @@ export class SourceCursor implements Cursor {
       const crash = search && finder.verdictOn(search, String(offset));
       try {
         if (crash !== undefined) throw new Error(`from.key ended the plugin's process: ${crash}`);
-        const key = search
-          ? await finder.alone(search, String(offset), () => this.#keyOf(message))
-          : this.#keyOf(message);
+        const answer = hasAnswers ? answerMessageOf(this.#tools, message) : undefined;
+        if (answer !== undefined) sealed.push(seal(answer.key as Buffer, answer, target, now));
+        const keyOf = (): Buffer | null => (hasMessages ? this.#keyOf(message) : null);
+        const key = search ? await finder.alone(search, String(offset), keyOf) : keyOf();
         if (key !== null) sealed.push(seal(key, message, target, now));
       } catch (error) {
         this.#tools.failures.report(

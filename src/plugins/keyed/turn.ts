@@ -1,6 +1,7 @@
 /** One call of a handler: the `self` that it gets, and what it has done through that. */
 
 import { payloadOf, strictJson } from '../../base/strict-json.ts';
+import { callsOf, callValueOf } from '../../client/actors/calls.ts';
 import type { OutgoingMessage } from '../../client/message.ts';
 import { type Duration, duration } from '../../client/options.ts';
 import {
@@ -18,7 +19,8 @@ import { PLUGIN_NAME } from '../../model/components/plugins.ts';
 import { expect } from '../worker/definition.ts';
 import { type Draft, draftOf } from '../worker/publisher.ts';
 import { checkAlarmName, withAlarm } from './alarm-set.ts';
-import type { AlarmOptions, KeyedActor } from './api.ts';
+import type { ActorJobOptions, AlarmOptions, KeyedActor } from './api.ts';
+import { awaitedJobOf, newJob } from './jobs.ts';
 import type { PartitionClock } from './partition-clock.ts';
 import type { KeyedTools } from './tools.ts';
 
@@ -55,7 +57,7 @@ export function stateTextOf(state: unknown): string {
 export class Turn implements Self {
   readonly key: string;
   readonly attempt: number;
-  readonly drafts: Draft[] = [];
+  readonly drafts: (Draft & { readonly isJob?: true })[] = [];
   /** Undefined unless the handler has replied. */
   replied: Buffer | null | undefined;
   readonly #tools: KeyedTools;
@@ -99,7 +101,7 @@ export class Turn implements Self {
   }
 
   get alarms(): readonly ActorAlarm[] {
-    return describeAlarms(alarmsOf(this.#record), this.#time.steppedMs);
+    return describeAlarms(alarmsOf(this.#record), this.#time.steppedMs).filter(({ name }) => !awaitedJobOf(name));
   }
 
   get options(): unknown {
@@ -127,6 +129,7 @@ export class Turn implements Self {
     const [misplaced] = Object.keys(unknown);
     expect(misplaced === undefined, 'an option of setAlarm', misplaced, 'name or every');
     checkAlarmName(name);
+    expect(awaitedJobOf(name) === undefined, "the alarm's name", name, 'one that is not reserved for jobs');
     const everyMs = every === undefined ? 0 : duration('every', every);
     expect(every === undefined || (everyMs >= 1 && everyMs <= DELAY_MS_MAX), 'every', every, '1 ms to ten years');
     this.#record = withAlarm(this.#record, name, time, everyMs);
@@ -136,6 +139,35 @@ export class Turn implements Self {
     this.#checkOpen();
     checkAlarmName(name);
     this.#record = withAlarm(this.#record, name, 0);
+  }
+
+  actors(actors = this.#tools.name) {
+    const sendTo = (key: string): never =>
+      callsOf((input, options) => this.send(key, callValueOf(input, 'input'), { ...options, actors }));
+    return { sendTo };
+  }
+
+  jobs(queue: string) {
+    const add = (name: string, data: unknown, options: ActorJobOptions = {}): string => {
+      this.#checkOpen();
+      const { id, message, alarm } = newJob(this.#tools, this.key, queue, name, data, options);
+      const draft = draftOf(message, this.now());
+      if (alarm !== undefined) {
+        this.#checkExists('await a job');
+        this.#record = withAlarm(this.#record, alarm.name, this.#timeOf(alarm.waitMs));
+      }
+      this.drafts.push({ ...draft, isJob: true });
+      return id;
+    };
+    return { add };
+  }
+
+  /** Stops awaiting a job, and returns the handler for its answer. An answer that is not awaited creates no actor. */
+  takeAwaitedJob(id: string): string | undefined {
+    const [alarm] = alarmsOf(this.#record).find(([name]) => awaitedJobOf(name)?.id === id) ?? [];
+    if (alarm !== undefined) this.#record = withAlarm(this.#record, alarm, 0);
+    if (this.#record.version === 0) this.delete();
+    return alarm && awaitedJobOf(alarm)?.handler;
   }
 
   send(key: string, value?: unknown, options: Parameters<Self['send']>[2] = {}): void {

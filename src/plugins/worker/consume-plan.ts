@@ -3,6 +3,7 @@
 import { type Declaration, declare, groupOfPlugin, readsTopic } from '../../model/components/components.ts';
 import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import { pluginOfGroup } from '../../model/components/plugins.ts';
+import { outcomeTopicsOf } from '../../model/queues/job.ts';
 import { deadLetterTopicOf, retryTopicOf } from '../../model/queues/named-queue.ts';
 import type { Backoff } from '../../model/queues/queue.ts';
 import type { AnyPlugin } from './definition.ts';
@@ -62,8 +63,9 @@ export function declarationOf(plugin: AnyPlugin, isConnector: boolean): Declarat
 
 function actorPlanOf(name: string, actors: NonNullable<AnyPlugin['actors']>): ConsumePlan {
   const { inbox, repartition, control } = actorTopicsOf(name);
-  const { from, retry = true } = actors;
-  const reading = { topics: [...listOf(from?.topics), inbox, control, repartition], from: from?.start ?? 'begin' };
+  const { from, jobs = [], retry = true } = actors;
+  const topics = [...listOf(from?.topics), ...jobs.flatMap(outcomeTopicsOf), inbox, control, repartition];
+  const reading = { topics, from: from?.start ?? 'begin' };
   return { ...consumePlanOf(name, { ...actors, ...reading, retry, store: true, handle: () => undefined }), actors };
 }
 

@@ -4,9 +4,11 @@ import { existsSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { inspect } from 'node:util';
 import { type Duration, duration } from '../../client/options.ts';
+import { HANDLER_NAME_HELP, isHandlerName } from '../../model/components/actor-requests.ts';
 import { actorTopicsOf } from '../../model/components/keyed-actors.ts';
 import { PLUGIN_NAME, PLUGIN_NAME_HELP } from '../../model/components/plugins.ts';
 import { parseBackoff } from '../../model/queues/backoff.ts';
+import { jobQueueNameProblem, outcomeTopicsOf } from '../../model/queues/job.ts';
 import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
 import { checkName, isInternal } from '../../model/topics/topic.ts';
 import type { Plugin, Topics } from '../index.ts';
@@ -14,6 +16,7 @@ import type { Manifest, WorkerOptions } from '../worker-protocol.ts';
 import { checkOptions } from './options.ts';
 
 export type AnyPlugin = Plugin<unknown, unknown>;
+type Actors = NonNullable<AnyPlugin['actors']>;
 
 /** A plugin with its checked options, and the members that follow from them. */
 export interface Configured {
@@ -22,6 +25,7 @@ export interface Configured {
 }
 
 const PATTERNS_MAX = 100;
+const JOB_QUEUES_MAX = 20;
 
 type Check = (value: unknown, path: string) => void;
 
@@ -113,8 +117,21 @@ const consumer =
     );
   };
 
+const handlers: Check = (value, path) => {
+  const entries = typeof value === 'object' && !Array.isArray(value) ? Object.entries(value ?? {}) : [];
+  expect(entries.length > 0, path, value, 'an object with a function for each handler');
+  for (const [name, one] of entries) {
+    expect(isHandlerName(name), `a member of ${path}`, name, HANDLER_NAME_HELP);
+    handler(one, `${path}.${name}`);
+  }
+};
+const jobQueues = rule(`a list of up to ${JOB_QUEUES_MAX} names of job queues`, (value) => {
+  const isName = (one: string): boolean => checkName('topic', one).ok && !isInternal(one) && !jobQueueNameProblem(one);
+  return Array.isArray(value) && value.length <= JOB_QUEUES_MAX && value.every(isName);
+});
 const actorMembers = object({
   from: optional(object({ topics, key: optional(handler), start: reading.from })),
+  jobs: optional(jobQueues),
   partitions: optional(integer(1, 256)),
   concurrency: optional(integer(1, 1_000)),
   retry: optional(object({ deliveriesMax: optional(integer(1, 100)), backoff })),
@@ -127,15 +144,17 @@ const actorMembers = object({
   acceptForcedPromotion: optional(rule("a mirror's name", (value) => typeof value === 'string')),
   initial: handler,
   migrate: optional(handler),
-  receive: handler,
+  on: optional(handlers),
+  receive: optional(handler),
   alarm: optional(handler),
 });
 const actors: Check = (value, path) => {
   actorMembers(value, path);
-  const { version = 1, migrate, from, deadLetterTopic: dead = '' } = value as NonNullable<AnyPlugin['actors']>;
+  const { version = 1, migrate, from, jobs = [], on, receive, deadLetterTopic: dead = '' } = value as Actors;
+  if (from !== undefined || on === undefined) handler(receive, `${path}.receive`);
   expect(version === 1 || migrate !== undefined, `${path}.migrate`, migrate, 'a function, because version is above 1');
-  const isRead =
-    listOf(from?.topics).includes(dead) || /^plugin\.[\w-]+\.(inbox|repartition|state|retry|control)$/.test(dead);
+  const sources = [...listOf(from?.topics), ...jobs.flatMap(outcomeTopicsOf)];
+  const isRead = sources.includes(dead) || /^plugin\.[\w-]+\.(inbox|repartition|state|retry|control)$/.test(dead);
   expect(!isRead, `${path}.deadLetterTopic`, dead, 'a topic that actors do not read');
 };
 
@@ -187,6 +206,9 @@ export async function importPlugin({ file, options, pinned }: WorkerOptions & { 
   if (!pinned && !existsSync(file)) throw new Error('the file does not exist');
   return configure((await import(pathToFileURL(file).href)).default, options);
 }
+
+export const isThenable = (value: unknown): boolean =>
+  typeof (value as Partial<PromiseLike<unknown>>)?.then === 'function';
 
 export const listOf = (given: Topics | undefined): string[] => [given ?? []].flat();
 

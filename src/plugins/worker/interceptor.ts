@@ -15,7 +15,7 @@ import { Records } from '../../records/record.ts';
 import { type Broker, faultOf } from '../broker.ts';
 import type { ActorContext, InterceptedRecord, ReceivedMessage, RecordOrigin, Verdict } from '../index.ts';
 import type { ChainedIntercept, InterceptOutcome, Manifest, Suspect } from '../worker-protocol.ts';
-import { type AnyPlugin, expect, listOf } from './definition.ts';
+import { type AnyPlugin, expect, isThenable, listOf } from './definition.ts';
 import type { HandlerFailures } from './handler-failures.ts';
 import type { LateVerdicts } from './late-verdicts.ts';
 import { messageAt, openBody, RECORD_OVERHEAD_BYTES, rebuildBatch, type TimedContent, toBuffer } from './records.ts';
@@ -72,8 +72,6 @@ function hasEffect({ key, value, headers = {}, route = [], reject }: Verdict, re
     Object.entries(headers).some(changesHeader)
   );
 }
-
-const isThenable = (value: unknown): boolean => typeof (value as Partial<PromiseLike<unknown>>)?.then === 'function';
 
 export class BatchInterception {
   readonly #setup: InterceptorSetup;

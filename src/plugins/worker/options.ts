@@ -1,6 +1,7 @@
 /** Checks the options that an operator gave a plugin against the plugin's schema. */
 import { didYouMean } from '../../base/nearest.ts';
-import type { OptionsSchema, StandardSchema } from '../index.ts';
+import type { OptionsSchema } from '../index.ts';
+import { describeIssues, type StandardSchema } from '../standard-schema.ts';
 
 /** These keywords can allow members that `properties` does not list. */
 const OPEN_KEYWORDS = ['additionalProperties', 'unevaluatedProperties', 'allOf', 'anyOf', 'oneOf', 'if', '$ref'];
@@ -24,12 +25,7 @@ export async function checkOptions(schema: OptionsSchema | undefined, given: obj
 async function checkStandard(schema: StandardSchema<unknown>, given: object): Promise<unknown> {
   const result = await schema['~standard'].validate(given);
   if (result.issues === undefined) return result.value;
-  throw invalid(
-    result.issues.map(({ path = [], message }) => {
-      const names = path.map((step) => String(typeof step === 'object' ? step.key : step));
-      return `${['options', ...names].join('.')}: ${message}`;
-    }),
-  );
+  throw invalid(describeIssues('options', result.issues));
 }
 
 /** Unknown options are refused unless the schema says otherwise, because a misspelled one would be ignored. */

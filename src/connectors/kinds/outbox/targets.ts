@@ -10,10 +10,9 @@ import { CallboardError } from '../../../client/errors.ts';
 import type { ReceivedMessage } from '../../../client/received-message.ts';
 import type { Offset, PartitionId, ProducerEpoch, Timestamp } from '../../../model/ids.ts';
 import { MIB } from '../../../model/limits.ts';
-import type { MetadataDocument } from '../../../model/metadata/documents.ts';
 import { writeRefusal } from '../../../model/mirror/link.ts';
 import { JOBS_PER_REQUEST_MAX } from '../../../model/queues/job.ts';
-import { QUEUE_DOCUMENTS, type QueueDefinition } from '../../../model/queues/named-queue.ts';
+import type { QueueDefinition } from '../../../model/queues/named-queue.ts';
 import { coordinatorOfScope } from '../../../model/queues/queue.ts';
 import type { Topic } from '../../../model/topics/topic.ts';
 import { type Broker, faultOf } from '../../../plugins/broker.ts';
@@ -64,7 +63,6 @@ export class Targets {
   readonly #producers = new Map<PartitionId, BatchProducer>();
   /** The topic of each job queue that has been set up. */
   readonly #queueTopics = new Map<string, number | undefined>();
-  #queues = { version: -1, documents: [] as readonly MetadataDocument[] };
 
   constructor(context: SourceContext, tables: Tables) {
     this.#context = context;
@@ -75,13 +73,13 @@ export class Targets {
   /** Creates the job queue as `client.jobs()` does. */
   async jobQueue(name: string): Promise<QueueDefinition> {
     const broker = this.#broker;
-    const [known, topic] = await Promise.all([this.#definitionOf(name), broker.findTopic(name)]);
+    const [known, topic] = await Promise.all([broker.findQueue(name), broker.findTopic(name)]);
     checkWritable(topic);
     if (known?.settings.jobs && topic !== null && this.#queueTopics.get(name) === topic.id) return known;
     await broker.ask(JOB_SETUP, { type: 'setUpJobs', name });
     if (this.#queueTopics.size >= REMEMBERED_MAX) this.#queueTopics.clear();
     this.#queueTopics.set(name, (await broker.findTopic(name))?.id);
-    const definition = await this.#definitionOf(name);
+    const definition = await broker.findQueue(name);
     if (definition === undefined) throw new Error(`this node does not know queue ${name} yet`);
     return definition;
   }
@@ -136,13 +134,6 @@ export class Targets {
       if ((next ?? 0) <= readBaseSequence(bytes)) throw error;
     }
     return 0;
-  }
-
-  async #definitionOf(name: string): Promise<QueueDefinition | undefined> {
-    const latest = await this.#broker.readDocuments(QUEUE_DOCUMENTS, this.#queues.version);
-    if (latest.version > this.#queues.version) this.#queues = latest;
-    const document = this.#queues.documents.find(({ key }) => key === name);
-    return document && JSON.parse(document.json);
   }
 
   async #newProducer(): Promise<BatchProducer> {
