@@ -11,6 +11,7 @@ import type { Layout } from '../records/values/layout.ts';
 import type { KeyedBehavior } from './keyed/api.ts';
 import type { StandardSchema } from './standard-schema.ts';
 
+export type { ActorTypes } from '../client/actors/calls.ts';
 export { UnrecoverableError } from '../client/jobs/unrecoverable.ts';
 export type { ActorAlarm } from '../model/components/keyed-actors.ts';
 export type { ActorHandlers, ActorJobOptions, AlarmOptions, JobAnswer, KeyedActor } from './keyed/api.ts';

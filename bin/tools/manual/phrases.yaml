@@ -200,7 +200,8 @@ guides/actors:
     does an actor survive a restart, publish from an actor, cancel an actor's alarm, expire an idle actor,
     store data in an actor]
   named-and-repeating-alarms: [periodic actor timer, several timers or reminders]
-  sending-and-asking: [call an actor from my application, get a reply from an actor, state machine or saga,
+  a-saga: [state machine or saga, compensate a failed step, add a job from an actor]
+  sending-and-asking: [call an actor from my application, get a reply from an actor,
     read an actor's state from code, actors ask each other]
   from-other-protocols: [send to an actor from Kafka MQTT or AMQP]
   reading-topics: [windowed aggregation, stream processing, count per minute, actor consumes a topic]

@@ -2,7 +2,8 @@
 import test from 'ava';
 import type { LedPartition } from '../../../actors/plugins/contract.ts';
 import { SeededRandom } from '../../../runtime/simulated/random.ts';
-import { defineActors } from '../../../src/plugins/index.ts';
+import { defineActors, type JobAnswer } from '../../../src/plugins/index.ts';
+import { runJob } from '../../../src/testing/plugin-jobs.ts';
 import { sized } from '../../support/long.ts';
 import { ActorWorld, EPOCH } from '../../support/plugins/actor-world.ts';
 import { checkBooks, transferOf } from '../../support/plugins/bank.ts';
@@ -50,6 +51,46 @@ test.serial('money is conserved, and each transfer is paid or expires once', asy
       replay(seed),
     );
     t.deepEqual(world.texts('plugin.bank.dlq'), [], replay(seed));
+  }
+});
+
+test.serial('each job is added once and has one answer, whether it finishes never, late, once or twice', async (t) => {
+  const plugin = defineActors({
+    name: 'a',
+    jobs: ['work'],
+    initial: (): JobAnswer[] => [],
+    on: {
+      add: (self, tick: number): string => self.jobs('work').add('job', tick, { replyTo: 'done', timeoutMs: 2_000 }),
+      done: (self, answer: JobAnswer) => self.state.push(answer),
+    },
+  });
+  for (const seed of SEEDS) {
+    const random = new SeededRandom(seed);
+    const jobsOf = ({ broker }: ActorWorld) => broker.published.filter(({ topic }) => topic === 'work');
+    const finishedInTime = new Set<unknown>();
+    const world = await simulate(plugin, random, (world, tick) => {
+      const headers = { 'actor-call': 'add' };
+      world.append({ topic: 'plugin.a.inbox', key: String(random.below(10)), value: String(tick), headers });
+      const job = jobsOf(world).at(-1 - random.below(25));
+      if (job === undefined || tick === 199) return;
+      if (world.time.now() < job.timestamp + 2_000) finishedInTime.add(job.header('message-id'));
+      void runJob(world.broker, job, { job: () => (random.below(3) === 0 ? Promise.reject('no') : 1) }, 0);
+    });
+    const answers = world.actors<JobAnswer[]>().flatMap(({ state }) => state);
+    const ticks = jobsOf(world).map((job) => Number(job.text()));
+    t.deepEqual(
+      ticks.toSorted((a, b) => a - b),
+      [...Array(200).keys()],
+      replay(seed),
+    );
+    const ids = jobsOf(world).map((job) => job.header('message-id'));
+    t.deepEqual(answers.map(({ id }) => id).sort(), ids.sort(), replay(seed));
+    t.true(finishedInTime.size > 0, replay(seed));
+    t.deepEqual(
+      answers.filter(({ id, state }) => state === 'timedOut' && finishedInTime.has(id)),
+      [],
+      replay(seed),
+    );
   }
 });
 
