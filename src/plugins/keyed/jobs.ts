@@ -10,6 +10,7 @@
  * time, as for a job that was removed or purged, the alarm fires and becomes the answer.
  */
 import { randomUUID } from 'node:crypto';
+import { strictJson } from '../../base/strict-json.ts';
 import { jobMessage } from '../../client/jobs/record.ts';
 import { duration } from '../../client/options.ts';
 import { parsedHeader } from '../../client/queue/entries.ts';
@@ -58,6 +59,8 @@ export function newJob(
   for (const option of Object.keys(options))
     expect(OPTIONS.includes(option), 'an option of add', option, OPTIONS.join(', '));
   const { replyTo, timeoutMs } = options;
+  // The client only warns of a Map or a Set in a job, and an actor has no caller to warn.
+  strictJson(data ?? null, "the job's data");
   const [id, message] = [randomUUID(), jobMessage(queue, name, data, options)];
   const delayMs = Math.ceil(duration('delayMs', options.delayMs ?? 0));
   message.headers[PROPERTY.messageId] = id;
