@@ -27,6 +27,7 @@ import { expect } from '../worker/definition.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { ActorJobOptions, JobAnswer } from './api.ts';
 import type { KeyedTools } from './tools.ts';
+import { traceHeadersOf } from './trace.ts';
 
 /** In a job: the plugin and the key of the actor that awaits it, as JSON. */
 const AWAITED_BY = 'job.actor';
@@ -113,8 +114,8 @@ export function answerMessageOf({ name, topics }: KeyedTools, record: ReceivedMe
   const { plugin, key } = parsedHeader<{ plugin: string; key: string }>(record, AWAITED_BY);
   const id = ownIdOf(record.headers);
   if (plugin !== name || !isActorKey(key) || id === undefined) return undefined;
-  const trace = record.headers.filter((header) => header.key === 'traceparent' || header.key === 'tracestate');
-  const headers = [{ key: ANSWERED_JOB, value: Buffer.from(id) }, ...trace];
+  const headers = [{ key: ANSWERED_JOB, value: Buffer.from(id) }];
+  for (const [name, text] of traceHeadersOf(record)) headers.push({ key: name, value: Buffer.from(text) });
   const content = { key: Buffer.from(key), value: Buffer.from(JSON.stringify(answerOf(id, record))), headers };
   return new ReceivedMessage({
     ...content,

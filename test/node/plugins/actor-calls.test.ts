@@ -140,3 +140,13 @@ test('a job is refused if its queue is missing, or cannot honour it', async (t) 
   await actors().get('r').tell({ queue: 'ordered' });
   await until(async () => (await client.jobs('ordered').counts()).waiting === 1);
 });
+
+test("a call's trace continues through a job and its answer", async (t) => {
+  const traceparent = `00-${'1'.repeat(32)}-${'2'.repeat(16)}-01`;
+  await actors().get('t').chain(undefined, { headers: { traceparent } });
+  await using jobs = client.jobs('traced');
+  const seen: string[] = [];
+  void jobs.work(({ name, message }) => seen.push(`${name} ${message.header('traceparent')}`));
+  await until(() => seen.length === 2);
+  t.deepEqual(seen, [`first ${traceparent}`, `second ${traceparent}`]);
+});
