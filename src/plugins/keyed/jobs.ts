@@ -23,6 +23,7 @@ import { deadLetterTopicOf, declaredSettings, type QueueDefinition } from '../..
 import { DEAD_LETTER, headerNumber, headerText, PROPERTY } from '../../records/properties.ts';
 import { faultOf } from '../broker.ts';
 import { JOB_SETUP } from '../job-setup.ts';
+import { requireAccess } from '../owner.ts';
 import { expect } from '../worker/definition.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { ActorJobOptions, JobAnswer } from './api.ts';
@@ -95,11 +96,12 @@ export async function checkJob(tools: KeyedTools, job: Draft, found: FoundQueues
   return fault('INVALID_SETTING', `replyTo needs poison=dead-letter and the default deadLetterTopic in queue ${name}`);
 }
 
-/** Only the queues in `jobs` are created, because that uses the node's rights, and other names may come from a caller. */
-async function findQueue({ broker, behavior }: KeyedTools, name: string) {
+/** Only the queues in `jobs` are created, because other names may come from a caller. */
+async function findQueue({ broker, behavior, name: actors }: KeyedTools, name: string) {
   const [queue, topic] = await Promise.all([broker.findQueue(name), broker.findTopic(name)]);
   if (queue?.settings.jobs && topic !== null) return queue;
   if (!behavior.jobs?.includes(name)) return undefined;
+  await requireAccess(broker, { actors, action: 'write', topics: [name] });
   await broker.ask(JOB_SETUP, { type: 'setUpJobs', name });
   return broker.findQueue(name, CREATED_MS);
 }
