@@ -6,8 +6,7 @@
  * finished as waiting, including the message whose handler is running. So no commit has to wait for a handler.
  *
  * The order of an actor's steps is: operators' changes, then alarms whose earlier messages are finished, then messages.
- * After a failure, only changes pass the failed message, unless that is the tick of a repeating alarm. By default, a message
- * is retried until it succeeds, unless its caller waits for the reply and so learns of the failure.
+ * After a failure, only changes pass the failed message, unless that is the tick of a repeating alarm.
  */
 
 import { quoteShort } from '../../base/text.ts';
@@ -22,7 +21,6 @@ import {
   CHANGE_VALID_MS,
   type KeptReply,
   NOTHING_TO_SKIP,
-  REQUEST_ID,
   REQUEST_ID_CHARS_MAX,
   replyKeyOf,
 } from '../../model/components/actor-requests.ts';
@@ -47,16 +45,18 @@ import type { CrashFinder } from './crash-finder.ts';
 import { dispatch } from './dispatch.ts';
 import { type Queued, queuedOf, storedOf } from './envelope.ts';
 import { bytesOf, Mailbox, MESSAGE_OVERHEAD_BYTES } from './mailbox.ts';
-import { ACTOR_BYTES, type ActorMemory, EXISTING_MARGIN_BYTES, NO_MEMORY } from './memory.ts';
-import { awaitsReply, type Failure, isTemporary, type Outputs, type Reply } from './outputs.ts';
-import { startTrace, type Trace, withAlarmTraces, withTrace } from './trace.ts';
+import { type ActorMemory, EXISTING_MARGIN_BYTES, NO_MEMORY } from './memory.ts';
+import { type Outcome, outcomeOf, requestIdOf } from './outcome.ts';
+import { awaitsReply, type Failure, type Outputs, type Reply } from './outputs.ts';
+import { attemptsMaxOf, mayBeGivenUp } from './retry-policy.ts';
+import { startTrace, type Trace } from './trace.ts';
 import { Turn, type TurnScope } from './turn.ts';
 
 const CHANGES_BYTES_MAX = 2 * STATE_BYTES_MAX + 64 * KIB;
 const CANNOT_PUBLISH = 'cannot publish: ';
 const NO_BYTES = new Uint8Array(0);
-/** Estimates of what a named alarm, and the note of a waiting message, add to a record. */
-const [ALARM_BYTES, WAITING_BYTES] = [64, 256];
+/** An estimate of what a waiting message adds to its actor's record. */
+const WAITING_BYTES = 256;
 
 /** An actor's due alarms fire once it has finished its messages before the offset. */
 export interface AlarmRelease extends DueLimits {
@@ -108,20 +108,7 @@ export interface Work {
   replies?: Map<string, string>;
 }
 
-/** What a handler has done. */
-interface Outcome {
-  readonly record: ActorRecord;
-  readonly outgoing: readonly (Draft | Reply)[];
-  readonly replied: Buffer | null;
-}
-
 export type Status = 'running' | 'ready' | 'needsRead' | 'resting';
-
-const requestIdOf = (message: ReceivedMessage): string | undefined =>
-  message.headers.length === 0 ? undefined : message.header(REQUEST_ID) || undefined;
-
-const sizeOf = (key: string, { version, state, extra }: ActorRecord): number =>
-  version === 0 ? 0 : ACTOR_BYTES + key.length + state.length + ALARM_BYTES * (extra?.alarms?.length ?? 0);
 
 const checksumOf = (message: ReceivedMessage): number =>
   crc32c(message.value ?? NO_BYTES, crc32c(Buffer.from(message.header(CALL) ?? ''), 0));
@@ -381,7 +368,7 @@ export class Activation {
       const handle = dispatch.bind(null, tools, turn, queued.message, alarm);
       const result = trace === undefined ? handle() : trace.run(handle);
       if (this.#checksOutputs || isThenable(result)) return this.#await(queued, turn, result, trace);
-      this.#succeeded(queued, this.#outcomeOf(queued, turn, trace));
+      this.#succeeded(queued, outcomeOf(tools, queued.message, this.#record, turn, trace));
       trace?.end();
     } catch (error) {
       turn?.abandon();
@@ -397,11 +384,12 @@ export class Activation {
   }
 
   async #await(queued: Queued, turn: Turn, result: unknown, trace: Trace | undefined): Promise<void> {
-    const undos = this.#undos;
+    const { tools } = this.#scope;
+    const [undos, before] = [this.#undos, this.#record];
     let outcome: Outcome;
     try {
-      await within(this.#scope.tools.deadlineMs, result);
-      outcome = this.#outcomeOf(queued, turn, trace);
+      await within(tools.deadlineMs, result);
+      outcome = outcomeOf(tools, queued.message, before, turn, trace);
       trace?.end();
     } catch (error) {
       turn.abandon();
@@ -413,41 +401,18 @@ export class Activation {
     if (undos !== this.#undos) return;
     const refusal = checked.find((output): output is Fault => output !== null && 'code' in output);
     if (refusal === undefined) this.#succeeded(queued, outcome);
-    else this.#failed(queued, CANNOT_PUBLISH + refusal.message, this.#limitAfter(queued.message, refusal));
-  }
-
-  /** A message waits for a topic without a limit. A caller is told of a full topic, but not of a failover. */
-  #limitAfter(message: ReceivedMessage, refusal: Fault): number | undefined {
-    const isTold = awaitsReply(this.#scope.tools, message) && ['QUEUE_FULL', 'DISK_FULL'].includes(refusal.code);
-    return isTemporary(refusal) && !isTold ? Number.POSITIVE_INFINITY : undefined;
-  }
-
-  /** @throws if the state or the reply cannot be stored. */
-  #outcomeOf({ message }: Queued, turn: Turn, trace: Trace | undefined): Outcome {
-    const { replied = null } = turn;
-    let [record, outgoing]: [ActorRecord, (Draft | Reply)[]] = [turn.finish(), turn.drafts];
-    if (trace !== undefined || record.extra?.traces) record = withAlarmTraces(record, this.#record, trace?.headers);
-    if (trace !== undefined)
-      outgoing = turn.drafts.map((draft) => ({ ...draft, headers: withTrace(draft.headers, trace.headers) }));
-    if (turn.replied !== undefined || awaitsReply(this.#scope.tools, message))
-      outgoing = [...outgoing, { request: message, key: this.key, value: replied, trace: trace?.headers }];
-    if (replied && replied.length > STATE_BYTES_MAX && requestIdOf(message) !== undefined)
-      throw new RangeError(`the reply has ${replied.length} bytes; with a request id the limit is ${STATE_BYTES_MAX}`);
-    return { record, outgoing, replied };
+    else this.#failed(queued, CANNOT_PUBLISH + refusal.message, attemptsMaxOf(tools, queued.message, refusal));
   }
 
   /** Takes the memory for a handler's result. If there is none, it makes the message wait, and returns false. */
-  #reserve(queued: Queued, { record, replied }: Outcome): boolean {
+  #reserve(queued: Queued, { grownBytes: bytes }: Outcome): boolean {
     const { tools, time, memory } = this.#scope;
     const { message } = queued;
-    const replyBytes = requestIdOf(message) === undefined ? 0 : WAITING_BYTES + 1.5 * (replied?.length ?? 0);
-    const bytes = sizeOf(this.key, record) - sizeOf(this.key, this.#record) + replyBytes;
     if (bytes <= 0) return true;
-    const needsBytes = Math.ceil(this.#record.version === 0 ? bytes : bytes - EXISTING_MARGIN_BYTES);
+    const needsBytes = this.#record.version === 0 ? bytes : bytes - EXISTING_MARGIN_BYTES;
     const fits = needsBytes <= memory.freeBytes;
     if (fits) this.#scope.reserve(bytes);
-    else if (awaitsReply(tools, message) || tickFailuresOf(tools, message) !== undefined)
-      this.#failed(queued, NO_MEMORY);
+    else if (mayBeGivenUp(tools, message)) this.#failed(queued, NO_MEMORY);
     else this.#wait({ count: this.#attemptOf(message), error: NO_MEMORY, nextAt: time.steadyNow(), needsBytes });
     return fits;
   }
@@ -476,7 +441,7 @@ export class Activation {
     this.#scope.charge(MESSAGE_OVERHEAD_BYTES + text.length);
   }
 
-  #failed(queued: Queued, thrown: unknown, attemptsMax = this.#attemptsMax(queued.message)): void {
+  #failed(queued: Queued, thrown: unknown, attemptsMax = attemptsMaxOf(this.#scope.tools, queued.message)): void {
     const { tools } = this.#scope;
     const { message } = queued;
     const error = errorText(thrown);
@@ -491,18 +456,10 @@ export class Activation {
     tools.failures.report(handler, thrown, `for the key ${quoteShort(this.key)}`);
     const count = this.#attemptOf(message);
     const isOver = count >= attemptsMax || isFinal;
+    this.#followsDeadLetter &&= attemptsMax !== Number.POSITIVE_INFINITY;
     if (tickFailuresOf(tools, message) !== undefined) this.#tickFailed(message, error, count, isOver);
     else if (isOver) this.#giveUpOrPause(queued, error, count, isFinal);
     else this.#pause(queued, error, count);
-  }
-
-  #attemptsMax(message: ReceivedMessage): number {
-    const { tools } = this.#scope;
-    const isLimited =
-      tools.behavior.retry?.deliveriesMax !== undefined ||
-      awaitsReply(tools, message) ||
-      tickFailuresOf(tools, message) !== undefined;
-    return isLimited ? tools.plan.deliveriesMax : Number.POSITIVE_INFINITY;
   }
 
   #attemptOf(message: ReceivedMessage): number {

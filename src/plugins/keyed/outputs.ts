@@ -35,9 +35,6 @@ export interface Reply {
 
 export type Outgoing = Output | DirectReply;
 
-/** Whether the refusal says that a topic takes no messages for now, and nothing about this message. */
-export const isTemporary = ({ code, retryable }: Fault): boolean => retryable || code === 'QUEUE_FULL';
-
 export interface Failure {
   readonly message: ReceivedMessage;
   readonly key: string;
