@@ -122,13 +122,13 @@ export class PluginAdministration {
   }
 
   /** @throws unless the app's rights cover the topics that the actors declare. */
-  async #chooseOwner({ name: plugin, consumes, declaration }: Manifest, choice: OwnerChoice): Promise<OwnerChange> {
+  async #chooseOwner({ name: plugin, declaration }: Manifest, choice: OwnerChoice): Promise<OwnerChange> {
     const owner = await this.#broker.gateway<OwnerChange>({ type: 'chooseOwner', plugin, ...choice });
     const app = owner.after;
     if (app === undefined) return owner;
     if (declaration?.kind !== 'actors')
       throw invalid(`the topics plugin.${plugin}.* belong to the keyed actors of app ${app}; delete them first`);
-    const topics = consumes.map((pattern) => pattern.replace(/\*$/, ''));
+    const topics = declaration.reads.map((pattern) => pattern.replace(/\*$/, ''));
     await requireAccess(this.#broker, { actors: plugin, app, action: 'read', topics });
     await requireAccess(this.#broker, { actors: plugin, app, action: 'write', topics: [declaration.deadLetterTopic] });
     return owner;

@@ -18,12 +18,12 @@ import type { AttemptReport } from '../../client/queue/job-lookup.ts';
 import { ReceivedMessage } from '../../client/received-message.ts';
 import { isActorKey } from '../../model/components/keyed-actors.ts';
 import { type Fault, fault } from '../../model/faults.ts';
-import { JOB, type JobOutcome, ownIdOf } from '../../model/queues/job.ts';
+import { JOB, type JobOutcome, outcomeTopicsOf, ownIdOf } from '../../model/queues/job.ts';
 import { deadLetterTopicOf, declaredSettings, type QueueDefinition } from '../../model/queues/named-queue.ts';
 import { DEAD_LETTER, headerNumber, headerText, PROPERTY } from '../../records/properties.ts';
 import { faultOf } from '../broker.ts';
 import { JOB_SETUP } from '../job-setup.ts';
-import { requireAccess } from '../owner.ts';
+import { denialsOf, requireAccess } from '../owner.ts';
 import { expect } from '../worker/definition.ts';
 import type { Draft } from '../worker/publisher.ts';
 import type { ActorJobOptions, JobAnswer } from './api.ts';
@@ -40,7 +40,7 @@ const OPTIONS = ['replyTo', 'timeoutMs', 'attempts', 'backoff', 'delayMs', 'prio
 const CREATED_MS = 1_000;
 
 /** The lookups of one transaction, by name. */
-export type FoundQueues = Map<string, QueueDefinition | Fault | undefined>;
+export type FoundQueues = Map<string, readonly [queue: QueueDefinition | Fault | undefined, denial: Fault | undefined]>;
 
 /** The job that an alarm stands for. Undefined for an alarm of the user's. */
 export function awaitedJobOf(alarm: string): { readonly handler: string; readonly id: string } | undefined {
@@ -83,8 +83,9 @@ export function newJob(
 /** Returns a fault in place of a job that its queue cannot honour. The topic alone would also take a job that never runs. */
 export async function checkJob(tools: KeyedTools, job: Draft, found: FoundQueues): Promise<Draft | Fault> {
   const { topic: name, headers } = job;
-  const queue = found.get(name) ?? (await findQueue(tools, name).catch(faultOf));
-  found.set(name, queue);
+  if (!found.has(name))
+    found.set(name, await Promise.all([findQueue(tools, name).catch(faultOf), denialOfAnswers(tools, name)]));
+  const [queue, denial] = found.get(name) ?? [];
   if (queue !== undefined && 'code' in queue) return queue;
   if (!queue?.settings.jobs)
     return fault('UNKNOWN_QUEUE', `job queue ${name} does not exist; create it, or add it to jobs in defineActors`);
@@ -92,8 +93,15 @@ export async function checkJob(tools: KeyedTools, job: Draft, found: FoundQueues
   if ((headerNumber(headers, PROPERTY.priority) ?? 0) > priorityMax)
     return fault('INVALID_SETTING', `the job's priority is above ${priorityMax}, the priorityMax of queue ${name}`);
   const reportsFailures = deadLetterTopic === deadLetterTopicOf(name) && poison !== 'park';
-  if (reportsFailures || headerText(headers, AWAITED_BY) === undefined) return job;
+  if (headerText(headers, AWAITED_BY) === undefined) return job;
+  if (reportsFailures) return denial ?? job;
   return fault('INVALID_SETTING', `replyTo needs poison=dead-letter and the default deadLetterTopic in queue ${name}`);
+}
+
+/** Without the right to read a job's outcome, the actor would be told that a completed job has timed out. */
+async function denialOfAnswers({ broker, name: actors }: KeyedTools, queue: string): Promise<Fault | undefined> {
+  const [denial] = (await denialsOf(broker, { actors, action: 'read', topics: outcomeTopicsOf(queue) })).values();
+  return denial;
 }
 
 /** Only the queues in `jobs` are created, because other names may come from a caller. */

@@ -82,6 +82,31 @@ test.serial('actors write with the present rights of their app, and a refusal co
   await t.throwsAsync(publish('payments.charges'), refusal);
 });
 
+test.serial(
+  "actors get the answers of another app's jobs with its grants, and create no queue without them",
+  async (t) => {
+    const [till, bank] = await Promise.all([create('till'), create('bank')]);
+    const members = `jobs: ['bank.charges'], on: {
+    charge: (self) => void self.jobs('bank.charges').add('charge', 5, { replyTo: 'paid' }),
+    paid: (self, answer) => void (self.state.count = answer.result),
+  },`;
+    const add = () => operator.addPlugin(writeActors('checkout', members), {}, { app: 'till' });
+    await t.throwsAsync(add(), { message: /no read right.*bank\.charges\./ });
+    await grant('till', 'consume', 'bank.charges.*');
+    await add();
+    const charge = () => till.client.actors('checkout').ask('a', null, { headers: { 'actor-call': 'charge' } });
+    await t.throwsAsync(charge(), { message: /no write right/ });
+    t.false((await topicNames()).includes('bank.charges'));
+    await grant('till', 'produce', 'bank.charges');
+    await using jobs = bank.client.jobs('bank.charges');
+    void jobs.work({ charge: () => 42 });
+    await until(charge, { retryErrors: true });
+    await until(async () => (await till.client.actors<{ count: number }>('checkout').state('a'))?.state?.count === 42);
+    await run('app revoke till consume bank.charges.*');
+    await t.throwsAsync(charge(), { message: /no read right/ });
+  },
+);
+
 test.serial('what actors publish to counts as a use when a topic, queue or app is deleted', async (t) => {
   const note = /The actors saga publish to topic payments\.charges/;
   await operator.queues.declare('payments.charges', { topics: ['payments.charges'] });
