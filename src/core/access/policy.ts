@@ -47,6 +47,8 @@ export interface Account extends Secrets {
    * Both passwords have the same salt, because SCRAM sends it before the client shows which one it has.
    */
   readonly previous?: (Secrets & { readonly until: number }) | undefined;
+  /** The hashes of passwords that were replaced, newest first. A configuration file cannot set these again. */
+  readonly revoked?: readonly string[] | undefined;
 }
 
 /** The present secrets first. */

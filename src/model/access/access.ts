@@ -168,6 +168,8 @@ export interface ServiceSecurity extends Authorizer {
   authenticate(credentials: Credentials, origin: Origin): Promise<Result<Principal>>;
   /** Resolves once the checks use the newest accounts, rules and bans that this node has. */
   refresh(): Promise<void>;
+  /** Compares a password with a stored hash, on the threads that hash passwords. It is not a login. */
+  isPasswordOf(hash: string, password: string): Promise<boolean>;
   /** The effects of the rules for exactly this name. Being in `auth.superusers` counts as `allow`. */
   effectsOn(name: string): LoginRule['effect'][];
   /** The apps whose team the principal is a member of. */
@@ -175,6 +177,9 @@ export interface ServiceSecurity extends Authorizer {
   /** Returns a function that removes the authenticator. */
   addAuthenticator(authenticator: Authenticator): () => void;
 }
+
+/** The longest time for which replaced secrets can stay valid. */
+export const GRACE_MS_MAX = 90 * 86_400_000;
 
 /** A secret as it is, or encrypted: the nonce, ciphertext and tag in base64. */
 export type StoredSecret = string | { readonly keyId: string; readonly encrypted: string };

@@ -66,6 +66,9 @@ export const formatScramHash = (credentials: ScramCredentials): string =>
     return one ? `${mechanism}$${one.iterations}:${one.salt}$${one.storedKey}:${one.serverKey}` : [];
   }).join(' ');
 
+/** The separate hashes in such a text. Each is enough to recognize the password. */
+export const hashesIn = (text: string): string[] => text.split(' ').filter((hash) => hash !== '');
+
 const SCRAM_FORMAT =
   /^SCRAM-SHA-(256|512)\$(\d{4,5}):([A-Za-z\d+/]{2,1366}={0,2})\$([A-Za-z\d+/]+=+):([A-Za-z\d+/]+=+)$/;
 

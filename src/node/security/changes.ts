@@ -18,12 +18,14 @@ import {
   type AclRule,
   type Ban,
   CLUSTER,
+  GRACE_MS_MAX,
   type Principal,
   TOPIC_MODES,
   type TopicMode,
 } from '../../model/access/access.ts';
 import {
   formatScramHash,
+  hashesIn,
   NO_PASSWORD,
   PASSWORD_HASH_RULE,
   parseForeignHash,
@@ -36,10 +38,20 @@ import type { RequestOf } from '../../requests/request.ts';
 import type { Keyring } from '../../settings/keyring.ts';
 import { credentialOf, isLongSecret, type Passwords, SECRET_CHARS_MAX } from './passwords.ts';
 
-export const GRACE_MS_MAX = 90 * 86_400_000;
+/** Accounts share a pool of the metadata, in which a revoked password takes a quarter of an account's room. */
+const REVOKED_PASSWORDS_MAX = 10;
 
 const invalid = (message: string): Refusal => new Refusal('INVALID_REQUEST', message);
 const unknownUser = (name: string): Refusal => new Refusal('UNKNOWN_USER', `user ${name} does not exist`);
+
+/** Adds the password that a change replaces. The account's first password stays, because an old file most likely has it. */
+function revokedAfter(before: Account, after: Password): Account['revoked'] {
+  const kept = hashesIn(textOf(after));
+  const replaced = hashesIn(textOf(before)).find((hash) => !kept.includes(hash));
+  if (replaced === undefined) return before.revoked;
+  const all = [replaced, ...(before.revoked ?? [])];
+  return all.filter((_, at) => at < REVOKED_PASSWORDS_MAX || at === all.length - 1);
+}
 
 /** Null deletes the account. */
 function writeAccount(policy: Policy, name: string, account: Omit<Account, 'name'> | null): DocumentWrite {
@@ -49,14 +61,14 @@ function writeAccount(policy: Policy, name: string, account: Omit<Account, 'name
   if (isLastAdmin && !account?.admin) throw invalid(`${name} is the last administrator; add another one first`);
   return {
     key: documentKeys.user(name),
-    json: account && JSON.stringify({ name, ...account }),
+    json: account && JSON.stringify({ name, ...account, revoked: before && revokedAfter(before, account) }),
     ifVersion: before?.version ?? 0,
   };
 }
 
 type Password = Pick<Account, 'scram' | 'passwordHash'>;
 
-function passwordOfHash(hash: string): Password {
+export function passwordOfHash(hash: string): Password {
   const scram = hash === NO_PASSWORD ? {} : parseScramHash(hash);
   if (scram !== null) return { scram };
   const parsed = parseForeignHash(hash);

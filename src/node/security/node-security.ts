@@ -113,6 +113,10 @@ export class NodeSecurity implements ServiceSecurity {
     await this.#store.read();
   }
 
+  async isPasswordOf(hash: string, password: string): Promise<boolean> {
+    return (await this.#load()).isPasswordOf(hash, password);
+  }
+
   readonly authorize: ServiceSecurity['authorize'] = (...request) => this.#store.policy.authorize(...request);
   readonly allowance: ServiceSecurity['allowance'] = (principal) => this.#store.policy.allowance(principal);
   readonly effectsOn: ServiceSecurity['effectsOn'] = (name) => this.#store.policy.effectsOn(name);

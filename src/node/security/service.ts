@@ -26,6 +26,7 @@ import {
   endRotation,
   isActive,
   newClusterSecret,
+  passwordOfHash,
   removeRules,
   resealSecrets,
   writeRule,
@@ -176,6 +177,10 @@ export class SecurityService {
     return (await this.#passwords.verify(store.policy.accounts.get('admin'), this.#generatedPassword))
       ? this.#generatedPassword
       : null;
+  }
+
+  isPasswordOf(hash: string, password: string): Promise<boolean> {
+    return this.#passwords.verify({ stamp: hash, ...passwordOfHash(hash) }, password);
   }
 
   async tokenFor(principal: Principal): Promise<string> {
