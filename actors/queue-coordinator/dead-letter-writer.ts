@@ -8,7 +8,7 @@ import { appOfTopic } from '../../src/model/budgets/app.ts';
 import { storageRefusal } from '../../src/model/budgets/app-storage.ts';
 import { type Fault, fault, type Result } from '../../src/model/faults.ts';
 import type { PartitionIndex } from '../../src/model/ids.ts';
-import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB, MIB } from '../../src/model/limits.ts';
+import { MIB } from '../../src/model/limits.ts';
 import {
   contentBytes,
   type MessageContent,
@@ -21,7 +21,6 @@ import { withAttempt } from '../../src/model/queues/attempt-history.ts';
 import {
   addressOf,
   JOB,
-  REPORT_BYTES_MAX,
   REPORTS_BYTES_MAX,
   RESULT_PARTITIONS,
   type ReportEvent,
@@ -33,7 +32,7 @@ import {
   type QueueDefinition,
   ROCKETMQ_DEAD_LETTER_PREFIX,
 } from '../../src/model/queues/named-queue.ts';
-import { deadLetterRetention, originHeaders } from '../../src/model/topics/derived-topics.ts';
+import { originHeaders, outcomeTopicOf } from '../../src/model/topics/derived-topics.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import { DEAD_LETTER, PROPERTY, textHeader } from '../../src/records/properties.ts';
 import type { BrokerClient } from '../delivery/broker-client.ts';
@@ -41,10 +40,8 @@ import type { Mover } from '../delivery/mover.ts';
 import { noteRefusal } from '../delivery/refusals.ts';
 import type { DeadLetter, DeadLetterPolicy } from './extension.ts';
 import type { InterceptorGuard } from './interceptor-guard.ts';
-import { isResult, type Letter, RESULTS_SETTINGS, reportRecord, runOf, withOutcome } from './job-records.ts';
+import { isResult, type Letter, reportRecord, runOf, withOutcome } from './job-records.ts';
 
-/** Room for the history headers. */
-const HISTORY_BYTES = 8 * KIB;
 const CREATE_RETRY_MS = 1_000;
 /** Below this, the mover takes all reports of a request. */
 const MOVES_BYTES_FOR_REPORTS = 4 * MIB;
@@ -263,18 +260,10 @@ export class DeadLetterWriter {
   ): void {
     const { topics } = this.#client;
     const settings = source ? topics.get(source.topic)?.settings : undefined;
-    const jobs = queue?.settings.jobs === true;
-    const sourceMax = Math.max(settings?.batchBytesMax ?? 0, BATCH_BYTES_DEFAULT);
-    const batchBytesMax = Math.min(BATCH_BYTES_MAX, sourceMax + HISTORY_BYTES + (jobs ? REPORT_BYTES_MAX : 0));
-    const isResults = jobs && name === resultsTopicOf(queue.ref.name);
-    const retention = isResults ? RESULTS_SETTINGS : deadLetterRetention(settings);
-    topics.ensure(
-      name,
-      isResults ? Object.keys(RESULT_PARTITIONS).length : 1,
-      { batchBytesMax, cleanup: 'delete', ...retention, ...(jobs && { keyIndex: true }) },
-      then,
-      user && this.#security.allowance(user),
-    );
+    const isResults = queue !== undefined && name === resultsTopicOf(queue.ref.name);
+    const ofJobs = isResults ? 'results' : 'failed jobs';
+    const created = outcomeTopicOf(settings, queue?.settings.jobs ? ofJobs : 'dead letters');
+    topics.ensure(name, created.partitions, created.settings, then, user && this.#security.allowance(user));
   }
 
   /** Starts an attempt unless there is a recent one. Returns the fault of that one, if repeating it will not help. */

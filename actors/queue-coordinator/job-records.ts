@@ -5,7 +5,7 @@ import type { TopicId } from '../../src/model/ids.ts';
 import type { NewMessage, PublishedMessage, RecordLocation, StoredMessage } from '../../src/model/message.ts';
 import { firstIdOf, type LogOwners } from '../../src/model/mirror/state.ts';
 import { addressOf, JOB, type JobOutcome, ownIdOf, RESULT_PARTITIONS, reportIdOf } from '../../src/model/queues/job.ts';
-import { isCompacted, TOPIC_DEFAULTS, type Topic, type TopicSettings } from '../../src/model/topics/topic.ts';
+import { isCompacted, type Topic } from '../../src/model/topics/topic.ts';
 import { PROPERTY, textHeader } from '../../src/records/properties.ts';
 import type { RecordHeader } from '../../src/records/record.ts';
 
@@ -18,12 +18,6 @@ export interface Letter {
   readonly history?: string;
   readonly report?: Uint8Array | null;
 }
-
-export const RESULTS_SETTINGS: Partial<TopicSettings> = {
-  retentionMs: TOPIC_DEFAULTS.retentionMs,
-  retentionBytes: -1,
-  segmentMs: 24 * 3_600_000,
-};
 
 /** A topic of that name may be older than the queue. */
 export function checkResultsTopic({ id, name, partitions, settings }: Topic, bound: TopicId): Fault | undefined {

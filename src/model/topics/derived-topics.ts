@@ -3,6 +3,8 @@
 import { DEAD_LETTER, headerText } from '../../records/properties.ts';
 import type { RecordHeader } from '../../records/record.ts';
 import { ROUTE_HEADER, UNVERIFIED_ORIGIN } from '../components/plugins.ts';
+import { BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX, KIB } from '../limits.ts';
+import { REPORT_BYTES_MAX, RESULT_PARTITIONS } from '../queues/job.ts';
 import { retryTopicOf } from '../queues/named-queue.ts';
 import { SCHEDULED_BATCH_BYTES_MAX } from '../queues/schedule.ts';
 import { mayExpire, TOPIC_DEFAULTS, type TopicSettings } from './topic.ts';
@@ -24,6 +26,25 @@ export const retryRetention = (source: TopicSettings | undefined): Partial<Topic
 /** A source that keeps records for all its consumers keeps dead letters also after they are resolved. */
 export const deadLetterRetention = (source: TopicSettings | undefined): Partial<TopicSettings> =>
   source?.keepUnconsumed ? FOREVER : retryRetention(source);
+
+/** Room for the history headers. */
+const HISTORY_BYTES = 8 * KIB;
+const RESULTS_RETENTION = { retentionMs: TOPIC_DEFAULTS.retentionMs, retentionBytes: -1, segmentMs: 24 * 3_600_000 };
+
+/** How a queue creates the topic for its dead letters or results. It accepts any message of the source. */
+export function outcomeTopicOf(
+  source: TopicSettings | undefined,
+  content: 'dead letters' | 'failed jobs' | 'results',
+): { readonly partitions: number; readonly settings: Partial<TopicSettings> } {
+  const jobs = content !== 'dead letters';
+  const sourceMax = Math.max(source?.batchBytesMax ?? 0, BATCH_BYTES_DEFAULT);
+  const batchBytesMax = Math.min(BATCH_BYTES_MAX, sourceMax + HISTORY_BYTES + (jobs ? REPORT_BYTES_MAX : 0));
+  const retention = content === 'results' ? RESULTS_RETENTION : deadLetterRetention(source);
+  return {
+    partitions: content === 'results' ? Object.keys(RESULT_PARTITIONS).length : 1,
+    settings: { batchBytesMax, cleanup: 'delete', ...retention, ...(jobs && { keyIndex: true }) },
+  };
+}
 
 /**
  * For the retry topic that a redrive creates from the dead-letter topic. That may keep its records for ever only because
