@@ -7,6 +7,7 @@ import {
   isNamedAfterApp,
   isOutcomeTopic,
   mqttTopicOf,
+  outcomesText,
   ownerNameOf,
   takenByApp,
 } from '../../model/budgets/app.ts';
@@ -57,17 +58,21 @@ export function checkAppChange(
   if (added <= 0 || app.partitionsMax === null || change.ignoresAppLimit) return null;
   let all = 0;
   let outcomes = 0;
+  let ofOutcomes = 0;
   for (const { name, partitions } of catalog.topics()) {
     if (!(name.includes(app.name) || mayBeOwned(name)) || ownerNameOf(documents, name) !== app.name) continue;
     all += partitions.length;
-    if (isOutcomeTopic(name)) outcomes += reserveOf(name, partitions.length);
+    if (!isOutcomeTopic(name)) continue;
+    outcomes += reserveOf(name, partitions.length);
+    ofOutcomes += partitions.length;
   }
   const hasReserve = before === undefined && isOutcomeTopic(after.name) && reserveOf(after.name, added) === 1;
   if ((hasReserve ? outcomes + 1 : all + added) <= app.partitionsMax) return null;
+  const hasJobs = ofOutcomes > 0 || after.settings.keyIndex;
   return {
     ...fault(
       'INVALID_REQUEST',
-      `app ${app.name} would exceed its partitionsMax of ${app.partitionsMax}: it has ${all}, and ${after.name} needs ${added} more`,
+      `app ${app.name} would exceed its partitionsMax of ${app.partitionsMax}: it has ${all}, and ${after.name} needs ${added} more${hasJobs ? outcomesText(ofOutcomes) : ''}`,
     ),
     hint: 'Delete topics, use fewer partitions, or raise the limit with "callboard app alter".',
     overShare: true,

@@ -9,7 +9,7 @@ import { ownerOfActors, pluginOfName } from '../components/actor-owners.ts';
 import { isInbox } from '../components/keyed-actors.ts';
 import { type Fault, fault } from '../faults.ts';
 import { type Documents, parsedDocument } from '../metadata/documents.ts';
-import { resultsTopicOf } from '../queues/job.ts';
+import { RESULT_PARTITIONS, resultsTopicOf } from '../queues/job.ts';
 import {
   deadLetterTopicOf,
   ROCKETMQ_DEAD_LETTER_PREFIX,
@@ -118,6 +118,11 @@ export const isOutcomeTopic = (topic: string): boolean =>
   GROUP_TOPIC_PREFIXES.some((prefix) => topic.startsWith(prefix)) ||
   OUTCOME_SUFFIXES.some((suffix) => topic.endsWith(suffix)) ||
   ACTOR_OUTCOME_TOPIC.test(topic);
+
+/** Follows a refusal for `partitionsMax`, and explains the partitions that the broker has added to the app's own. */
+export const outcomesText = (partitions: number): string =>
+  `. A job queue takes the partitions of its topic, and ${Object.keys(RESULT_PARTITIONS).length + 1} more for its results and dead letters` +
+  (partitions > 0 ? `; such topics have ${partitions} now` : '');
 
 /** Such as `shop.dlq`: a queue or group that is named like the app would keep its messages there. */
 export const isNamedAfterApp = (topic: string): boolean =>
