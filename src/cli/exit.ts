@@ -17,6 +17,8 @@ export const EXIT = {
   unclear: 6,
   /** `chaos` found no failure, but could not finish its checks. */
   noVerdict: 7,
+  /** `apply --check` found that the cluster differs from the file. */
+  differs: 8,
   /** The volume of the data folder has failed, and must be mounted again. It is EX_IOERR of sysexits.h. */
   volumeFailed: 74,
   /** Ctrl-C or SIGTERM before the work was done. */
@@ -33,6 +35,7 @@ export const EXIT_HELP = `Exit codes:
   5  damage found (log verify, backup, mirror verify)
   6  either damage or a torn write (log verify)
   7  the run ended without a verdict (chaos)
+  8  the cluster differs from the file (apply --check)
   74  the volume of the data folder has failed (start)
   130  interrupted`;
 

@@ -49,6 +49,8 @@ import { transportRules } from './transports.ts';
 
 export type { Machine, Rule } from './parsers.ts';
 
+export const TOPIC_PARTITIONS_DEFAULT = 4;
+
 /** Defines the node-wide default of a topic setting. It uses the topic's validation and also accepts unit suffixes. */
 function topicDefault<K extends keyof TopicSettings>(name: K): Rule<TopicSettings[K]> {
   const rule = TOPIC_SETTINGS[name];
@@ -158,7 +160,7 @@ export const rules = {
   ...pluginRules,
   ...connectorRules,
   'topics.autoCreate': setting('Create a topic when it is first used.', boolean, true),
-  'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), 4),
+  'topics.partitions': setting('Default partition count of new topics.', integer(1, 10_000), TOPIC_PARTITIONS_DEFAULT),
   ...topicRules,
   'groups.initialRebalanceMs': setting(
     'How long an empty classic group waits for more members before its first rebalance. Each new member extends the wait.',

@@ -42,7 +42,7 @@ import type { Session } from '../session.ts';
 import { presentUses, rulesOfOthers } from './affected.ts';
 import { disownArchives } from './archives.ts';
 import { checkDataUnprotected, deleteData, removeRules } from './deletion.ts';
-import { grantsIn, isAppRule, ownRules } from './rules.ts';
+import { grantsIn, isAppRule, ownRules, type StoredRule } from './rules.ts';
 import { readApps, type StoredApp } from './storage.ts';
 
 /** Each app has a quota. */
@@ -101,7 +101,7 @@ export class Apps {
   /** @throws ApiError if there is no such app. */
   definitionOf(name: string): Omit<App, 'usage'> {
     const { record, mark } = this.#stored(name);
-    const keys = [documentKeys.user(name), ...ownRules(name).map(documentKeys.rule)];
+    const keys = [documentKeys.user(name), ...this.#neededRules(name).map(documentKeys.rule)];
     const isWhole = keys.every((key) => this.#parts.documents.has(key)) && !this.#needsVhost(name);
     const previous = this.accountOf(name)?.previous;
     return {
@@ -220,7 +220,7 @@ export class Apps {
     };
     requireTurn((await this.#latest(name)).record);
     if (needsSecrets) await session.call({ call: 'alterUser', name, create, ...secrets });
-    await session.call({ call: 'alterAcls', add: ownRules(name), remove: [] });
+    await session.call({ call: 'alterAcls', add: this.#neededRules(name), remove: [] });
     await this.#update(name, (latest) => {
       requireTurn(latest);
       return { ...record, state: 'ready' };
@@ -300,8 +300,10 @@ export class Apps {
   }
 
   async #existing(name: string, topics: readonly Topic[]): Promise<string[]> {
+    // Another app's file may have a grant for this one before it exists.
+    const hasRules = this.#rulesOf(name).some(({ declaredBy }) => declaredBy !== 'app');
     return [
-      ...(this.accountOf(name) !== null || this.#rulesOf(name).length > 0 ? [`user ${name}`] : []),
+      ...(this.accountOf(name) !== null || hasRules ? [`user ${name}`] : []),
       ...(this.#hasVhost(name) ? [`virtual host ${name}`] : []),
       ...(await presentUses(
         this.#api,
@@ -318,9 +320,10 @@ export class Apps {
   }
 
   /** Like the broker's own topic. One partition keeps a publisher's order across names. */
-  #createMqttTopic(name: string, validateOnly: boolean): Promise<unknown> {
+  async #createMqttTopic(name: string, validateOnly: boolean): Promise<void> {
+    if (this.#broker.settings['mqtt.enabled'] === false) return;
     const [, preset] = mqttOptionsOf(this.#broker.settings, BATCH_BYTES_MAX).presets[0] ?? [];
-    return this.#broker.ask('catalog', {
+    await this.#broker.ask('catalog', {
       type: 'create',
       name: mqttTopicOf(name),
       partitions: 1,
@@ -374,7 +377,7 @@ export class Apps {
     return [...this.#parts.documents].filter(owned).map(([key]) => key);
   }
 
-  #rulesOf(name: string): AclRule[] {
+  #rulesOf(name: string): StoredRule[] {
     return this.#parts.rules.filter(({ user }) => user === name);
   }
 
@@ -387,6 +390,12 @@ export class Apps {
 
   #hasVhost(name: string): boolean {
     return this.#parts.documents.has(`vhost/${name}`) || splitList(this.#broker.settings['amqp.vhosts']).includes(name);
+  }
+
+  /** The MQTT rules come together with the MQTT topic. Without it, no limit would count the app's MQTT messages. */
+  #neededRules(name: string): AclRule[] {
+    const hasMqtt = this.#broker.settings['mqtt.enabled'] !== false;
+    return ownRules(name).filter(({ type }) => hasMqtt || (type !== 'mqtt' && type !== 'mqttClient'));
   }
 
   #needsVhost(name: string): boolean {

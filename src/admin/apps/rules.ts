@@ -4,9 +4,12 @@ import { quoteShort } from '../../base/text.ts';
 import { documentKeys } from '../../core/access/policy.ts';
 import { type AclRule, patternOf } from '../../model/access/access.ts';
 import { vhostPrefix } from '../../model/amqp/mapping.ts';
-import { type App, GRANTS, type Grant, topicPrefixesOf } from '../../model/budgets/app.ts';
+import { type App, type Grant, topicPrefixesOf } from '../../model/budgets/app.ts';
 import { checkName } from '../../model/topics/topic.ts';
 import { invalid } from '../errors.ts';
+
+/** A grant that a configuration file has made says which file that was: the platform's, or that of the topic's app. */
+export type StoredRule = AclRule & { readonly declaredBy?: 'platform' | 'app' };
 
 const ACTION_OF = { produce: 'write', consume: 'read' } as const;
 
@@ -29,17 +32,17 @@ export function grantRule(app: string, access: Grant, topic: string): AclRule {
   throw invalid('topic', `must be the name of a topic, or a prefix and *; it is ${quoteShort(topic)}`);
 }
 
-const isGrant = ({ effect, address, type, action, name }: AclRule, access: Grant): boolean =>
+export const isGrant = ({ effect, address, type, action, name }: AclRule): boolean =>
   effect === 'allow' &&
   address === '*' &&
   type === 'topic' &&
-  action === ACTION_OF[access] &&
+  (action === ACTION_OF.produce || action === ACTION_OF.consume) &&
   checkName('topic', name).ok;
 
 export function grantsIn(rules: readonly AclRule[]): App['grants'] {
   const topics = (access: Grant): string[] =>
     rules
-      .filter((rule) => isGrant(rule, access))
+      .filter((rule) => isGrant(rule) && rule.action === ACTION_OF[access])
       .map(patternOf)
       .sort();
   return { produce: topics('produce'), consume: topics('consume') };
@@ -47,5 +50,4 @@ export function grantsIn(rules: readonly AclRule[]): App['grants'] {
 
 /** Whether the definition of the app that is the rule's user covers the rule. */
 export const isAppRule = (rule: AclRule): boolean =>
-  GRANTS.some((access) => isGrant(rule, access)) ||
-  ownRules(rule.user).map(documentKeys.rule).includes(documentKeys.rule(rule));
+  isGrant(rule) || ownRules(rule.user).map(documentKeys.rule).includes(documentKeys.rule(rule));

@@ -1,27 +1,21 @@
 /** The sections `users`, `rules` and `quotas`. */
 
-import { pbkdf2 } from 'node:crypto';
-import { promisify } from 'node:util';
 import { chunks } from '../../base/collections.ts';
-import { SCRAM_HASHES, scramKeys } from '../../client/network/scram-keys.ts';
 import { type Account, AUTH_NAMESPACE, documentKeys } from '../../core/access/policy.ts';
 import { checkRule, isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
-import { ACTIONS, type AclRule, CLUSTER, RESOURCE_TYPES, SCRAM_MECHANISMS } from '../../model/access/access.ts';
-import {
-  formatScramHash,
-  NO_PASSWORD,
-  PASSWORD_HASH_RULE,
-  parseForeignHash,
-  parseScramHash,
-} from '../../model/access/password-hash.ts';
+import { ACTIONS, type AclRule, CLUSTER, RESOURCE_TYPES } from '../../model/access/access.ts';
+import { NO_PASSWORD } from '../../model/access/password-hash.ts';
+import { SECRET_REFERENCES } from '../../model/access/secret-references.ts';
 import { ownerOfQuota, QUOTAS_MAX, type Quota, USER_MARK } from '../../model/budgets/quota.ts';
-import { BYTE_UNITS, showBytes } from '../../model/units.ts';
-import { isAppRule } from '../apps/rules.ts';
+import { BYTE_UNITS, showBytes, showTime } from '../../model/units.ts';
+import { Apps } from '../apps/apps.ts';
+import { disownArchives } from '../apps/archives.ts';
+import { isAppRule, type StoredRule } from '../apps/rules.ts';
 import { readApps } from '../apps/storage.ts';
 import type { Entry } from './entry.ts';
+import { hashOf, secretOf } from './passwords.ts';
 import { type Change, type Cluster, compact, differences, type Plan, type Section, sortedBy } from './plan.ts';
 
-const PASSWORD_CHARS_MAX = 1_024;
 const RULES_PER_REQUEST = 200;
 
 async function accountsOf({ api }: Cluster): Promise<Map<string, Account>> {
@@ -32,53 +26,17 @@ async function accountsOf({ api }: Cluster): Promise<Map<string, Account>> {
   return new Map(sortedBy(accounts, ({ name }) => name).map((account) => [account.name, account]));
 }
 
-const hashOf = ({ passwordHash, scram }: Account): string | undefined =>
-  passwordHash ?? (formatScramHash(scram) || undefined);
-
-/** Setting the same password again would end the user's logins. */
-async function hasPassword({ scram }: Account, password: string): Promise<boolean> {
-  const mechanism = SCRAM_MECHANISMS.find((name) => scram[name]);
-  const credential = mechanism && scram[mechanism];
-  if (!mechanism || !credential) return false;
-  const { bytes, digest } = SCRAM_HASHES[mechanism];
-  const salted = await promisify(pbkdf2)(
-    password,
-    Buffer.from(credential.salt, 'base64'),
-    credential.iterations,
-    bytes,
-    digest,
-  );
-  return scramKeys(mechanism, salted).storedKey.toString('base64') === credential.storedKey;
-}
-
-/** The password or hash to set, if the account does not have it. */
-async function secretOf(
-  { password, passwordHash }: Record<'password' | 'passwordHash', Entry>,
-  before: Account | undefined,
-) {
-  for (const secret of [password, passwordHash]) if (secret.value === null) secret.refuse('is empty');
-  if (password.given && passwordHash.given) password.refuse('cannot be combined with passwordHash');
-  if (password.given) {
-    const text = password.text();
-    if (text === '' || text.length > PASSWORD_CHARS_MAX || text.includes('\0'))
-      password.refuse(`must have 1 to ${PASSWORD_CHARS_MAX} characters and no NUL`);
-    return before && (await hasPassword(before, text)) ? null : { password: text };
-  }
-  if (!passwordHash.given) return null;
-  const hash = passwordHash.text();
-  const scram = parseScramHash(hash);
-  if (scram === null && parseForeignHash(hash) === null) passwordHash.refuse(PASSWORD_HASH_RULE);
-  return before && (hashOf(before) ?? '') === (scram ? formatScramHash(scram) : hash) ? null : { passwordHash: hash };
-}
-
 export const users: Section = {
   async read(cluster, withPasswords) {
-    return [...(await accountsOf(cluster)).values()].map((account) =>
+    const apps = await readApps(cluster.api.broker);
+    const entries = [...(await accountsOf(cluster)).values()].map((account) =>
       compact(
         { name: account.name, admin: account.admin, passwordHash: withPasswords ? hashOf(account) : undefined },
         { admin: false },
       ),
     );
+    // An app's account is implied.
+    return entries.filter(({ name = '', admin, passwordHash }) => admin || passwordHash || !apps.has(name));
   },
 
   async plan(entry, plan) {
@@ -88,7 +46,10 @@ export const users: Section = {
     const admins = new Set([...existing.values()].flatMap(({ name, admin }) => (admin ? name : [])));
     const hadAdmin = admins.size > 0;
     const listed = await plan.each(entry, async (item, claim) => {
-      const fields = item.fields('name', 'admin', 'password', 'passwordHash');
+      const fields = item.fields('name', 'admin', 'password', 'passwordHash', ...SECRET_REFERENCES);
+      for (const reference of SECRET_REFERENCES)
+        if (fields[reference].value !== undefined)
+          fields[reference].refuse('is read by "callboard apply"; send the secret itself to the admin API');
       const name = fields.name.text();
       claim(name);
       if (!isUserName(name)) fields.name.refuse(USER_NAME_RULE);
@@ -99,10 +60,11 @@ export const users: Section = {
       const isDemoted = before?.admin === true && !admin;
       if (isDemoted && name === caller) item.refuse('must keep admin: true, because this account applies the file');
       admins[admin ? 'add' : 'delete'](name);
-      const secret = await secretOf(fields, before);
+      const secret = await secretOf(fields, plan, before);
       const details = [
         ...differences(before && { admin: before.admin }, before ? { admin } : compact({ admin }, { admin: false })),
         ...(secret ? ['new password'] : before ? [] : ['no password yet; set one with "callboard user passwd"']),
+        ...(secret?.graceMs ? [`the old password stays valid for ${showTime(secret.graceMs)}`] : []),
       ];
       const request = {
         call: 'alterUser',
@@ -122,10 +84,9 @@ export const users: Section = {
       else plan.steps.push(step);
     });
     const pruned = [...existing.keys()].filter(
-      (name) => plan.prunes && !listed.has(name) && !plan.apps.remaining.has(name),
+      (name) => plan.prunes && !listed.has(name) && name !== caller && !plan.apps.remaining.has(name),
     );
     if (plan.problems.length > 0) return;
-    if (pruned.includes(caller)) entry.refuse(`must list ${caller}, because this account applies the file`);
     if (hadAdmin && [...admins].every((name) => pruned.includes(name))) entry.refuse('must keep an administrator');
     plan.onPrune(() => {
       for (const name of pruned) plan.add('delete', 'user', name, [], () => deleteUser(plan, name));
@@ -134,7 +95,8 @@ export const users: Section = {
 };
 
 /** Deleting an account deletes its rules. Those that the file lists stay, for logins with a token or certificate. */
-async function deleteUser({ session, sections }: Plan, name: string): Promise<void> {
+async function deleteUser({ api, session, sections, apps }: Plan, name: string): Promise<void> {
+  if (apps.all.has(name)) await disownArchives(api.broker, name);
   const own = sections.has('rules')
     ? (await session.call({ call: 'acls' })).rules.filter(({ user }) => user === name)
     : [];
@@ -176,14 +138,20 @@ function ruleOf(item: Entry): AclRule {
 const describeRule = ({ effect, user, action, type, name, prefix, address }: AclRule): string =>
   `${effect} ${user} ${action} ${type}${type === 'cluster' ? '' : ` ${name}${prefix ? '*' : hasLiteralStar(name) ? ' (literal)' : ''}`}${address === '*' ? '' : ` from ${address}`}`;
 
-export function planRules(plan: Plan, action: 'create' | 'delete', all: readonly AclRule[]): void {
+export function planRules(
+  plan: Plan,
+  action: 'create' | 'delete',
+  all: readonly AclRule[],
+  alter = (add: AclRule[], remove: AclRule[]): Promise<unknown> =>
+    plan.session.call({ call: 'alterAcls', add, remove }),
+): void {
   // No step may grant more than the rules before or after.
   const grants = (rule: AclRule): string => String((rule.effect === 'allow') === (action === 'create'));
   for (const some of chunks(sortedBy(all, grants), RULES_PER_REQUEST)) {
     const [add, remove] = action === 'create' ? [some, []] : [[], some];
     plan.steps.push({
       changes: some.map((rule): Change => ({ action, kind: 'rule', name: describeRule(rule), details: [] })),
-      run: () => plan.session.call({ call: 'alterAcls', add, remove }),
+      run: () => alter(add, remove),
     });
   }
 }
@@ -204,9 +172,8 @@ export const rules: Section = {
   },
 
   async plan(entry, plan) {
-    const existing = new Map(
-      (await plan.session.call({ call: 'acls' })).rules.map((rule) => [documentKeys.rule(rule), rule]),
-    );
+    const { rules: stored } = await Apps.load(plan.api, plan.session);
+    const existing = new Map(stored.map((rule) => [documentKeys.rule(rule), rule]));
     const added: AclRule[] = [];
     const isOfApp = (rule: AclRule): boolean => plan.apps.all.has(rule.user) && isAppRule(rule);
     const listed = await plan.each(entry, (item, claim) => {
@@ -216,13 +183,10 @@ export const rules: Section = {
       if (!existing.has(documentKeys.rule(rule))) added.push(rule);
     });
     planRules(plan, 'create', added);
-    plan.onPrune(() =>
-      planRules(
-        plan,
-        'delete',
-        [...existing].flatMap(([key, rule]) => (listed.has(key) || isOfApp(rule) ? [] : rule)),
-      ),
-    );
+    const isKept = (rule: StoredRule): boolean =>
+      isOfApp(rule) || (rule.declaredBy === 'app' && !plan.covers(rule.name));
+    const pruned = [...existing].flatMap(([key, rule]) => (listed.has(key) || isKept(rule) ? [] : rule));
+    plan.onPrune(() => planRules(plan, 'delete', pruned));
   },
 };
 

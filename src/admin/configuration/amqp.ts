@@ -11,13 +11,14 @@ import {
   VHOST_RULE,
 } from '../../model/amqp/management.ts';
 import { protectedAmqpQueue } from '../../model/operations/protection.ts';
+import { readApps } from '../apps/storage.ts';
 import { checkChange, PREDECLARED_EXCHANGES } from '../rabbitmq/check.ts';
 import { unlessRefused } from '../rabbitmq/errors.ts';
 import { Management } from '../rabbitmq/management.ts';
 import { removeVhost } from '../rabbitmq/routes/vhosts.ts';
 import { listVhosts, putVhost, type Vhost } from '../rabbitmq/vhosts.ts';
 import { Entry } from './entry.ts';
-import { lossOf, policyLosses } from './losses.ts';
+import { lossOf, policyLosses, unfinished } from './losses.ts';
 import { type Change, compact, differences, type Plan, type Section, sortedBy, sortedFields } from './plan.ts';
 
 type Kind = 'policies' | 'exchanges' | 'queues' | 'bindings';
@@ -204,6 +205,9 @@ function withoutProtection(fields: Fields): Fields {
   return { ...fields, arguments: others };
 }
 
+/** An app owns the virtual host of its name. */
+const prunesIn = ({ prunes, apps }: Plan, vhost: string): boolean => prunes && !apps.remaining.has(vhost);
+
 const EMPTY: Record<Kind, Item[]> = { policies: [], exchanges: [], queues: [], bindings: [] };
 
 async function planContents(
@@ -248,14 +252,17 @@ async function planContents(
         plan.destroys(lossOf(lossesOfPolicy(before, item), null));
     });
     const unlisted = existing[kind].filter(({ identity }) => !listed.has(identity));
-    if (!plan.prunes)
+    if (!prunesIn(plan, vhost.name)) {
       for (const { identity, fields } of unlisted) ends.set(`${NOUNS[kind]} ${identity}`, String(fields.type));
+      continue;
+    }
     plan.onPrune(() => {
       for (const item of unlisted) {
         if ((item.fields.definition as Arguments | undefined)?.protected === true) continue;
         if (item.isProtected) lists[kind].refuse(protectedAmqpQueue(`queue '${item.identity}'`, 'it cannot be pruned'));
         add('delete', kind, item, kind === 'queues' ? ['with all its messages'] : [], item.remove);
-        if (item.messages !== undefined) plan.destroys(lossOf(['its messages'], item.messages));
+        if (item.messages !== undefined)
+          plan.destroys({ ...lossOf(['its messages'], item.messages), ...unfinished(item.messages) });
       }
     });
   }
@@ -266,12 +273,14 @@ export const amqp: Section = {
     if (api.broker.settings['amqp.enabled'] === false) return [];
     const management = new Management(await session.client());
     const vhosts: object[] = [];
+    const apps = await readApps(api.broker);
     for (const vhost of await listVhosts(management)) {
       const contents = await contentsOf(management, vhost);
-      const lists = KINDS.map((kind) => [kind, contents[kind].map(({ fields }) => compact(fields, DEFAULTS))]);
+      const defaults = (kind: Kind) => ({ ...DEFAULTS, type: kind === 'queues' ? vhost.defaultQueueType : 'direct' });
+      const lists = KINDS.map((kind) => [kind, contents[kind].map(({ fields }) => compact(fields, defaults(kind)))]);
       const { name, ...record } = vhost;
       const fields = compact({ ...record, ...Object.fromEntries(lists) }, PLAIN_VHOST);
-      if (name !== '/' || Object.keys(fields).length > 0) vhosts.push({ vhost: name, ...fields });
+      if ((name !== '/' && !apps.has(name)) || Object.keys(fields).length > 0) vhosts.push({ vhost: name, ...fields });
     }
     return vhosts;
   },
@@ -289,7 +298,7 @@ export const amqp: Section = {
       claim(name);
       if (!isVhostName(name)) fields.vhost.refuse(VHOST_RULE);
       const before = existing.get(name);
-      const base = (!plan.prunes && before) || PLAIN_VHOST;
+      const base = (!prunesIn(plan, name) && before) || PLAIN_VHOST;
       const record = {
         description: fields.description.text(base.description),
         tags: fields.tags.given ? fields.tags.texts() : base.tags,
@@ -307,13 +316,14 @@ export const amqp: Section = {
     for (const [name, vhost] of plan.prunes ? existing : [])
       if (!isKept(name) && configured.includes(name))
         await planContents(new Entry(undefined).fields(...KINDS), plan, management, vhost, true);
-    plan.onPrune(() => {
+    plan.onPrune(async () => {
       for (const name of existing.keys())
         if (!isKept(name) && !configured.includes(name)) {
           plan.add('delete', 'AMQP virtual host', name, ['with all its messages'], () =>
             removeVhost(plan.api.broker, plan.session, management, name),
           );
-          plan.destroys(lossOf(['the messages of all its queues'], null));
+          const count = (await management.rows(name, 'queues')).reduce((sum, row) => sum + row.ready + row.unacked, 0);
+          plan.destroys({ ...lossOf(['the messages of all its queues'], count), ...unfinished(count) });
         }
     });
   },

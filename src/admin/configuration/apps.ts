@@ -9,15 +9,16 @@ import {
   appNameOf,
   countsBytes,
   GRANTS,
-  type Grant,
+  isOutcomeTopic,
   mqttTopicOf,
+  outcomesText,
   showLimit,
 } from '../../model/budgets/app.ts';
 import { BYTE_UNITS } from '../../model/units.ts';
 import { APPS_MAX, Apps } from '../apps/apps.ts';
-import { grantRule } from '../apps/rules.ts';
-import { planRules } from './access.ts';
+import { isGrant, type StoredRule } from '../apps/rules.ts';
 import type { Entry } from './entry.ts';
+import { grantsOf, planGrants } from './grants.ts';
 import { compact, differences, type Plan, type Section } from './plan.ts';
 
 const shown = (limits: AppLimits): Record<string, unknown> =>
@@ -30,20 +31,6 @@ function limitOf(name: keyof AppLimits, entry: Entry): number | null {
   return entry.integer(1, Number.MAX_SAFE_INTEGER, countsBytes(name) ? BYTE_UNITS : {});
 }
 
-async function planGrants(
-  entry: Entry,
-  plan: Plan,
-  name: string,
-  access: Grant,
-  before: readonly string[],
-): Promise<void> {
-  const wanted = [...new Set(entry.texts())];
-  const beyond = (topics: readonly string[], others: readonly string[]) =>
-    topics.filter((topic) => !others.includes(topic)).map((topic) => grantRule(name, access, topic));
-  planRules(plan, 'create', await entry.check(() => beyond(wanted, before)));
-  plan.onPrune(() => planRules(plan, 'delete', beyond(before, wanted)));
-}
-
 async function planTeam(entry: Entry, plan: Plan, present: Apps, name: string): Promise<void> {
   if (!entry.given && !plan.prunes) return;
   const team = entry.given ? await entry.check(() => present.checkTeam(entry.text())) : null;
@@ -52,19 +39,17 @@ async function planTeam(entry: Entry, plan: Plan, present: Apps, name: string): 
 }
 
 /** The catalog checks each topic only against those that exist, and against the present limit. */
-function checkPartitions(
-  item: Entry,
-  plan: Plan,
-  name: string,
-  limit: number | null,
-  existing: ReadonlyMap<string, number>,
-): void {
+export function checkPartitions(item: Entry, plan: Plan, name: string, limit: number | null): void {
   const planned = [...plan.listedTopics].map(([topic, { partitions }]) => [topic, partitions.length] as const);
-  const total = (topics: ReadonlyMap<string, number>): number =>
-    [...topics].reduce((sum, [topic, count]) => sum + (appNameOf(topic) === name ? count : 0), 0);
-  const after = total(new Map([...existing, ...planned]));
-  if (limit !== null && after > Math.max(limit, total(existing)))
-    item.refuse(`its topics would have ${after} partitions, and its partitionsMax is ${limit}`);
+  const existing = [...plan.storedTopics].map(([topic, { partitions }]) => [topic, partitions.length] as const);
+  const own = (topics: typeof planned) => [...new Map(topics)].filter(([topic]) => appNameOf(topic) === name);
+  const total = (topics: typeof planned): number => topics.reduce((sum, [, count]) => sum + count, 0);
+  const after = own([...existing, ...planned]);
+  if (limit === null || total(after) <= Math.max(limit, total(own(existing)))) return;
+  const outcomes = outcomesText(total(after.filter(([topic]) => isOutcomeTopic(topic))));
+  item.refuse(
+    `the topics of ${name} would have ${total(after)} partitions, and its partitionsMax is ${limit}${outcomes}`,
+  );
 }
 
 async function planCreation(item: Entry, plan: Plan, present: Apps, name: string, limits: AppLimits): Promise<void> {
@@ -98,8 +83,6 @@ export const apps: Section = {
   async plan(entry, plan) {
     const { api, session } = plan;
     const present = await Apps.load(api, session);
-    const { topics } = await api.broker.call({ call: 'topics' });
-    const partitions = new Map(topics.map((topic) => [topic.name, topic.partitions.length]));
     const listed = await plan.each(entry, async (item, claim) => {
       const fields = item.fields('name', 'team', ...APP_LIMITS, ...GRANTS);
       const name = fields.name.text();
@@ -112,7 +95,7 @@ export const apps: Section = {
         ...(plan.prunes ? APP_DEFAULTS : present.limitsOf(name)),
         ...Object.fromEntries(given),
       };
-      if (before !== undefined) checkPartitions(item, plan, name, limits.partitionsMax, partitions);
+      if (before !== undefined) checkPartitions(item, plan, name, limits.partitionsMax);
       const details = before?.state === 'ready' ? differences(shown(before.limits), shown(limits)) : [];
       // The file's topics may need the new limit.
       if (details.length > 0)
@@ -122,7 +105,9 @@ export const apps: Section = {
         });
       if (before?.state !== 'ready') await planCreation(item, plan, present, name, limits);
       await planTeam(fields.team, plan, present, name);
-      for (const access of GRANTS) await planGrants(fields[access], plan, name, access, present.grantsOf(name)[access]);
+      const granted: StoredRule[] = present.rules.filter((rule) => rule.user === name && isGrant(rule));
+      const owned = granted.filter((rule) => rule.declaredBy === 'platform' || plan.covers(rule.name));
+      planGrants(plan, await grantsOf(fields, name, plan), granted, owned);
     });
     if (new Set([...present.names, ...listed]).size > APPS_MAX)
       entry.refuse(`there would be more than ${APPS_MAX} apps`);

@@ -33,6 +33,9 @@ export function lossOf(losses: readonly string[], stored: number | null, asked =
   return { destroys, ...(stored !== 0 && losses.some((loss) => !asked.includes(loss)) && { byOmission: true }) };
 }
 
+/** For a deletion. Null stands for a number that is not known. */
+export const unfinished = (count: number | null): Loss => (count === 0 ? {} : { dropsUnfinished: true });
+
 /** Counts offsets, so gaps and open transactions count too. Null if a partition is unavailable. */
 export async function storedIn({ session }: Cluster, topic: string): Promise<number | null> {
   const admin = await session.admin();

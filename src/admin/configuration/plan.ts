@@ -1,9 +1,11 @@
 /** What the sections of a configuration share: the cluster, and the plan that they add their steps and problems to. */
 
 import { isDeepStrictEqual } from 'node:util';
+import { appNameOf } from '../../model/budgets/app.ts';
 import type { Impact } from '../../model/operations/impact.ts';
 import type { QueueSettings } from '../../model/queues/queue.ts';
 import type { Topic } from '../../model/topics/topic.ts';
+import type { ReplyOf, RequestOf } from '../../requests/request.ts';
 import { Registry } from '../../schemas/registry.ts';
 import type { Api } from '../api.ts';
 import type { Session } from '../session.ts';
@@ -19,11 +21,13 @@ export interface Change {
   readonly destroys?: string;
   /** Stored messages are at stake only because the file omits a setting, which returns to its default. */
   readonly byOmission?: true;
+  /** A deletion drops messages that their consumers have not finished, or that could not be counted. */
+  readonly dropsUnfinished?: true;
   /** For a change that destroys messages: how many go at once, and for whom. Once it is made, this has its undo. */
   readonly impact?: Impact;
 }
 
-export type Loss = Pick<Change, 'destroys' | 'byOmission' | 'impact'>;
+export type Loss = Pick<Change, 'destroys' | 'byOmission' | 'dropsUnfinished' | 'impact'>;
 
 export interface Step {
   readonly changes: readonly Change[];
@@ -33,7 +37,12 @@ export interface Step {
 export interface Cluster {
   readonly api: Api;
   readonly session: Session;
+  /** The app whose own file this is. Without it, the file is the platform's, and the session an administrator's. */
+  readonly app?: string | undefined;
 }
+
+/** Whether an export has the topic, queue or subject. */
+export const isExported = ({ app }: Cluster, name: string): boolean => app === undefined || appNameOf(name) === app;
 
 export interface Section {
   /** The section's value in an export, in a fixed order and without defaults. */
@@ -47,6 +56,9 @@ const PROBLEMS_MAX = 50;
 export class Plan implements Cluster {
   readonly api: Api;
   readonly session: Session;
+  readonly app: string | undefined;
+  /** How long the passwords that the file replaces stay valid. */
+  readonly graceMs: number;
   /** Whether what the file lacks is deleted or reset, within the sections that it has. */
   readonly prunes: boolean;
   /** The sections of the file. */
@@ -54,7 +66,9 @@ export class Plan implements Cluster {
   /** The apps of the file, those that will exist, and those together with the pruned ones. */
   readonly apps: Readonly<Record<'listed' | 'remaining' | 'all', ReadonlySet<string>>>;
   readonly problems: Problem[] = [];
-  /** The topics that will exist. */
+  /** The topics that exist now. */
+  readonly storedTopics = new Map<string, Topic>();
+  /** The topics that will exist, as far as the caller may know them. */
   readonly topics = new Set<string>();
   /** The topics of the file, as they will be. */
   readonly listedTopics = new Map<string, Topic>();
@@ -68,12 +82,38 @@ export class Plan implements Cluster {
   /** Each adds the deletions of a section. They are called in reverse, so that nothing is deleted before its users. */
   readonly removals: (() => Promise<void> | void)[] = [];
 
-  constructor(cluster: Cluster, facts: Pick<Plan, 'prunes' | 'sections' | 'apps'>) {
+  constructor(cluster: Cluster, facts: Pick<Plan, 'prunes' | 'graceMs' | 'sections' | 'apps'>) {
     this.api = cluster.api;
     this.session = cluster.session;
+    this.app = cluster.app;
+    this.graceMs = facts.graceMs;
     this.prunes = facts.prunes;
     this.sections = facts.sections;
     this.apps = facts.apps;
+  }
+
+  /** Whether a topic, queue or subject is this file's. The platform's file leaves those of the remaining apps to them. */
+  covers(name: string): boolean {
+    return this.app === undefined ? !this.apps.remaining.has(appNameOf(name)) : appNameOf(name) === this.app;
+  }
+
+  /** Whether the object is deleted if the file lacks it, and loses the settings that its entry omits. */
+  prunesAt(name: string): boolean {
+    return this.prunes && this.covers(name);
+  }
+
+  /** In an app's file, refuses a name outside the app. Call it before any look at the object, so that no error reveals it. */
+  async requireOwn(entry: Entry, name: string): Promise<void> {
+    if (this.app === undefined) return;
+    if (!this.covers(name))
+      entry.refuse(`${name} is outside the app ${this.app}, whose names start with "${this.app}."`);
+    await entry.check(() => this.session.require('alterConfigs', { type: 'topic', name }));
+  }
+
+  /** Has the broker check a change. An app's change is checked with the caller's rights, which hide the other apps. */
+  validate<R extends RequestOf<'alterTopic' | 'defineQueue'>>(request: R): Promise<ReplyOf<R['call']>> {
+    const validation: R = { ...request, validateOnly: true };
+    return this.app === undefined ? this.api.broker.call(validation) : this.session.call(validation);
   }
 
   /** A `change` without details is left out. */

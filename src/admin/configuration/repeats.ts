@@ -130,7 +130,7 @@ export const repeats: Section = {
     });
     plan.onPrune(() => {
       for (const [label, { topic, name }] of existing)
-        if (!listed.has(label))
+        if (!listed.has(label) && plan.covers(topic))
           plan.add('delete', 'repeating message', label, [], async () =>
             (await plan.session.admin()).repeats.remove(topic, name),
           );

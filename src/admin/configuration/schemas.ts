@@ -13,8 +13,9 @@ import {
 } from '../../schemas/changes.ts';
 import { Fingerprints } from '../../schemas/fingerprints.ts';
 import { documentWrite, type Registry, RegistryError, splitKey } from '../../schemas/registry.ts';
+import { resourceOf, visibilityOf } from '../schemas/visibility.ts';
 import type { Entry } from './entry.ts';
-import { type Change, compact, differences, type Plan, type Section } from './plan.ts';
+import { type Change, compact, differences, isExported, type Plan, type Section } from './plan.ts';
 
 const ID_MAX = 2 ** 31 - 1;
 const SUBJECT_CHARS_MAX = 500;
@@ -57,11 +58,14 @@ class Planner {
   readonly #plan: Plan;
   readonly #workspace: Workspace;
   readonly #lastId: number;
+  /** The versions that the caller may refer to. */
+  readonly #visible: Registry;
   /** Run once all versions with ids are in place, because they may reference each other. */
   readonly #checks: (() => Promise<void>)[] = [];
   readonly #registrations: (() => Promise<void>)[] = [];
 
-  constructor(plan: Plan, run: Workspace['run']) {
+  constructor(plan: Plan, run: Workspace['run'], visible: Registry) {
+    this.#visible = visible;
     this.#plan = plan;
     this.#workspace = { registry: plan.registry, fingerprints: new Fingerprints(), run };
     this.#lastId = plan.registry.lastId;
@@ -75,7 +79,7 @@ class Planner {
   /** @param subject empty for the default. */
   compatibility(entry: Entry, subject: string): void {
     const before = this.#plan.registry.get('compatibility', subject);
-    const level = entry.given ? entry.choice(COMPATIBILITY_LEVELS) : this.#plan.prunes ? undefined : before;
+    const level = entry.given ? entry.choice(COMPATIBILITY_LEVELS) : this.#plan.prunesAt(subject) ? undefined : before;
     if (level === before) return;
     this.#write([documentWrite('compatibility', subject, level ?? null)]);
     const details = differences({ compatibility: before }, { compatibility: level });
@@ -86,6 +90,8 @@ class Planner {
     const fields = item.fields('version', 'id', 'type', 'schema', 'references', 'deleted');
     const schema = schemaOf(fields);
     if (fields.id.given || fields.version.given || fields.deleted.given) {
+      if (this.#plan.app !== undefined)
+        item.refuse('only an administrator can choose ids, which all apps share; leave out id, version and deleted');
       const version = { version: fields.version.integer(1, ID_MAX), id: fields.id.integer(1, ID_MAX) };
       this.#import(
         item,
@@ -98,6 +104,8 @@ class Planner {
     }
     this.#registrations.push(async () => {
       const { registry } = this.#workspace;
+      for (const { subject, version } of schema.references)
+        await item.check(() => this.#visible.find(subject, version));
       const { result, writes } = await item.check(() => register(this.#workspace, subject, pinned(registry, schema)));
       if (writes.length === 0) return;
       this.#write(writes);
@@ -106,7 +114,9 @@ class Planner {
   }
 
   #added(subject: string, { version, id }: { version: number; id: number }): void {
-    this.changes.push({ action: 'create', kind: 'schema', name: subject, details: [`version ${version}, id ${id}`] });
+    // Equal schemas share an id, which would tell an app what another has registered.
+    const details = [this.#plan.app === undefined ? `version ${version}, id ${id}` : `version ${version}`];
+    this.changes.push({ action: 'create', kind: 'schema', name: subject, details });
   }
 
   #import(
@@ -194,9 +204,22 @@ async function store({ api, session }: Plan, planned: readonly DocumentWrite[], 
 function planRemovals(entry: Entry, plan: Plan, listed: ReadonlySet<string>): Promise<void> {
   const { api, session, registry } = plan;
   const newest = (subject: string): number => Math.max(...registry.history(subject).map(({ id }) => id));
-  const pruned = subjectsOf(registry, false).filter((subject) => !listed.has(subject));
+  const pruned = subjectsOf(registry, false).filter((subject) => !listed.has(subject) && plan.covers(subject));
+  // A subject that another owner uses stays, with those that it references, so that no team blocks another's file.
+  const usersOf = (subject: string): string[] => [
+    ...registry.topicsBoundTo(subject),
+    ...registry
+      .history(subject)
+      .flatMap(({ version }) => registry.referencedBy(subject, version))
+      .flatMap((id) => registry.usesOf(id).map((use) => use.subject)),
+  ];
+  const isSpared = (subject: string, seen: Set<string>): boolean =>
+    usersOf(subject).some(
+      (user) => !plan.covers(user) || (pruned.includes(user) && !seen.has(user) && isSpared(user, seen.add(user))),
+    );
   return entry.check(() => {
     for (const subject of pruned.sort((a, b) => newest(b) - newest(a))) {
+      if (isSpared(subject, new Set())) continue;
       record(registry, deleteVersions(registry, subject, null, false).writes);
       plan.add('delete', 'schema', subject, ['its ids stay readable'], async () => {
         await api.schemas.change(session.principal, (now) => deleteVersions(now.registry, subject, null, false));
@@ -207,30 +230,38 @@ function planRemovals(entry: Entry, plan: Plan, listed: ReadonlySet<string>): Pr
 }
 
 export const schemas: Section = {
-  async read({ api }) {
-    const registry = await api.schemas.read();
-    const subjects = subjectsOf(registry, true).map((name) => {
-      const versions = registry.history(name, true).map(({ version, id, deleted }) => {
+  async read(cluster) {
+    const registry = await cluster.api.schemas.read();
+    // An app cannot choose ids, so its file has neither those nor the deleted versions that only keep theirs.
+    const withIds = cluster.app === undefined;
+    const names = subjectsOf(registry, withIds).filter((name) => isExported(cluster, name));
+    const subjects = names.map((name) => {
+      const versions = registry.history(name, withIds).map(({ version, id, deleted }) => {
         const { schemaType: type, references, schema } = registry.schema(id);
-        return compact({ version, id, deleted, type, references, schema: schema.trim() });
+        const fields = { ...(withIds && { version, id, deleted }), type, references, schema: schema.trim() };
+        return compact(fields, { type: 'AVRO' });
       });
       return compact({ name, compatibility: registry.get('compatibility', name), versions });
     });
-    return compact({ compatibility: registry.get('compatibility', ''), subjects });
+    return compact({ compatibility: withIds ? registry.get('compatibility', '') : undefined, subjects });
   },
 
   async plan(entry, plan) {
     const fields = entry.fields('compatibility', 'subjects');
     const { api, session, registry } = plan;
     const plannedOn = registry.version;
-    const planner = new Planner(plan, (await api.schemas.workspaceOf(session.principal)).run);
+    const { visible } = await visibilityOf(api.broker, session, registry);
+    const planner = new Planner(plan, (await api.schemas.workspaceOf(session.principal)).run, visible);
+    if (plan.app !== undefined && fields.compatibility.given)
+      fields.compatibility.refuse("is the default of all apps; give each of the app's subjects its own");
     planner.compatibility(fields.compatibility, '');
-    const listed = await plan.each(fields.subjects, (item, claim) => {
+    const listed = await plan.each(fields.subjects, async (item, claim) => {
       const { name, compatibility, versions } = item.fields('name', 'compatibility', 'versions');
       const subject = name.text();
       claim(subject);
       if (!/^\P{Cc}+$/u.test(subject) || subject.length > SUBJECT_CHARS_MAX)
         name.refuse(`must have 1 to ${SUBJECT_CHARS_MAX} characters and no control characters`);
+      await plan.requireOwn(name, resourceOf(subject).name);
       const existed = registry.history(subject).length > 0;
       if (versions.items().length === 0 && !existed) versions.refuse('must list at least one schema');
       planner.compatibility(compatibility, subject);

@@ -1,5 +1,6 @@
 /** The `topics` section: partitions, settings, modes and schema bindings. */
 
+import type { QueueDescription } from '../../client/index.ts';
 import { AUTH_NAMESPACE, documentKeys } from '../../core/access/policy.ts';
 import { TOPIC_MODES, type TopicMode } from '../../model/access/access.ts';
 import { mapSameExchange, mapsExchange } from '../../model/amqp/mapping.ts';
@@ -8,7 +9,9 @@ import { PARTITIONS_PER_TOPIC_MAX } from '../../model/limits.ts';
 import { topicDefaultOf } from '../../model/metadata/live-settings.ts';
 import type { SchemaBinding } from '../../model/metadata/schemas.ts';
 import { prefixesOverlap } from '../../model/mqtt/mapping.ts';
+import { lossIn } from '../../model/operations/impact.ts';
 import { protectedTopic } from '../../model/operations/protection.ts';
+import { resultsTopicOf } from '../../model/queues/job.ts';
 import { JOB_TOPIC_SETTINGS } from '../../model/queues/job-topic.ts';
 import {
   isInternal,
@@ -23,11 +26,22 @@ import { readTopicSetting } from '../../model/topics/topic-setting-text.ts';
 import { showQuantity } from '../../model/units.ts';
 import { bind } from '../../schemas/changes.ts';
 import { documentWrite } from '../../schemas/registry.ts';
+import { TOPIC_PARTITIONS_DEFAULT } from '../../settings/settings.ts';
 import { mapConcurrently, nullIfRefused } from '../broker.ts';
+import { resourceOf } from '../schemas/visibility.ts';
 import type { Entry } from './entry.ts';
-import { holdsDeadLetters, implicitTopics, isBrokers } from './implicit-topics.ts';
-import { impactOf, lossOf, storedIn } from './losses.ts';
-import { type Cluster, compact, differences, type Plan, type Section, sortedBy, sortedFields } from './plan.ts';
+import { holdsDeadLetters, implicitTopics, isBrokers, untouchedTopics } from './implicit-topics.ts';
+import { impactOf, lossOf, storedIn, unfinished } from './losses.ts';
+import {
+  type Cluster,
+  compact,
+  differences,
+  isExported,
+  type Plan,
+  type Section,
+  sortedBy,
+  sortedFields,
+} from './plan.ts';
 import { record } from './schemas.ts';
 
 type Settings = Partial<TopicSettings>;
@@ -50,22 +64,29 @@ interface Present {
   /** Also those that it has from this node's settings file, which another cluster may lack. */
   readonly exported: Settings;
   readonly mode: TopicMode;
-  /** A job queue consumes it. */
-  readonly hasJobs?: boolean;
+  /** The settings that it has because a job queue consumes it. */
+  readonly forJobs: OwnSettings;
+  /** Those of them that it would get again without being in the file. */
+  readonly implied: OwnSettings;
+  /** Its partition count is the default, both here and without any settings. */
+  readonly hasDefaultCount: boolean;
 }
 
-async function present({ api: { broker }, session }: Cluster): Promise<Map<string, Present>> {
+async function present(cluster: Cluster, queues: readonly QueueDescription[]): Promise<Map<string, Present>> {
+  const { broker } = cluster.api;
   const [{ topics }, { settings }, documents] = await Promise.all([
     broker.call({ call: 'topics' }),
-    session.call({ call: 'settings' }),
+    broker.call({ call: 'settings' }),
     broker.readDocuments(AUTH_NAMESPACE),
   ]);
   const defaults = new Map(settings.map(({ key, json }) => [topicDefaultOf(key), JSON.parse(json)]));
   defaults.set('engine', 'local');
   const fromFile = new Set(settings.flatMap(({ key, from }) => (from === 'node' ? topicDefaultOf(key) : [])));
   const modes = new Map(documents.map(({ key, json }) => [key, json]));
+  const ofJobs = new Set(queues.flatMap((queue) => (queue.settings.jobs ? queue.topics : [])));
+  const defaultCount = Number(settings.find(({ key }) => key === 'topics.partitions')?.json);
   const all = topics
-    .filter(({ name }) => !isInternal(name))
+    .filter(({ name }) => !isInternal(name) && isExported(cluster, name))
     .map((topic): [string, Present] => {
       const names = namesOf(topic.settings).filter(
         (name) => topic.own?.includes(name) || topic.settings[name] !== defaults.get(name),
@@ -75,17 +96,21 @@ async function present({ api: { broker }, session }: Cluster): Promise<Map<strin
       );
       const exported = picked(topic.settings, [...names, ...unusual]);
       const mode = JSON.parse(modes.get(documentKeys.topic(topic.name)) ?? '"read-write"');
-      return [topic.name, { topic, own: picked(topic.settings, names), exported, mode }];
+      const forJobs = namesOf(JOB_TOPIC_SETTINGS).filter(
+        (name) => ofJobs.has(topic.name) && topic.settings[name] === (JOB_TOPIC_SETTINGS as Settings)[name],
+      );
+      // A job queue refuses a compacted topic, so the file must override such a default.
+      const implied = forJobs.filter((name) => name !== 'cleanup' || defaults.get(name) === 'delete');
+      const hasDefaultCount = topic.partitions.length === defaultCount && defaultCount === TOPIC_PARTITIONS_DEFAULT;
+      return [
+        topic.name,
+        { topic, own: picked(topic.settings, names), exported, mode, forJobs, implied, hasDefaultCount },
+      ];
     });
   return new Map(sortedBy(all, ([name]) => name));
 }
 
-/** Pruning leaves the settings that the broker has given to these. */
-async function jobTopics({ prunes, queues, session }: Plan): Promise<ReadonlySet<string>> {
-  if (!prunes || ![...queues.values()].some(({ jobs }) => jobs)) return new Set();
-  const all = await (await session.admin()).queues.list();
-  return new Set(all.flatMap(({ settings, topics }) => (settings.jobs ? topics : [])));
-}
+const queuesOf = async ({ session }: Cluster): Promise<QueueDescription[]> => (await session.admin()).queues.list();
 
 function settingsOf(entry: Entry): Settings {
   const settings = new Map<string, unknown>();
@@ -111,14 +136,15 @@ function checkMappings(entry: Entry, name: string, settings: TopicSettings, mapp
 }
 
 /** The section `apps` checks the partitions of its apps, against the limits that they will have. */
-const validation = ({ apps }: Plan, topic: string) => ({
-  validateOnly: true,
-  ignoresAppLimit: apps.listed.has(appNameOf(topic)),
-});
+const limitCheck = ({ apps }: Plan, topic: string) =>
+  apps.listed.has(appNameOf(topic)) ? { ignoresAppLimit: true } : {};
 
 async function planCreation(item: Entry, plan: Plan, name: string, partitions: number | undefined, settings: Settings) {
   const request = { call: 'createTopic', name, settings, ...(partitions !== undefined && { partitions }) } as const;
-  const { topic } = await item.check(() => plan.api.broker.call({ ...request, ...validation(plan, name) }));
+  // A client cannot ask for a validation of this call, so the node does that in the caller's name.
+  const caller = plan.app === undefined ? {} : { principal: plan.session.principal };
+  const validation = { ...request, ...limitCheck(plan, name), ...caller, validateOnly: true };
+  const { topic } = await item.check(() => plan.api.broker.call(validation));
   const details = differences(undefined, { ...compact({ partitions }), ...written(settings) });
   plan.add('create', 'topic', name, details, () => plan.session.call(request));
   return topic;
@@ -127,22 +153,20 @@ async function planCreation(item: Entry, plan: Plan, name: string, partitions: n
 async function planChange(
   item: Entry,
   plan: Plan,
-  { topic, own, exported, hasJobs }: Present,
+  { topic, own, exported, forJobs }: Present,
   count: number | undefined,
   wanted: Settings,
 ) {
   const { name } = topic;
   const had = topic.partitions.length;
-  const isManaged = isBrokers(topic.settings);
+  const isManaged = isBrokers(topic, plan);
   const partitions = count === undefined || (isManaged && count < had) ? had : count;
   // A mapping implies keepUnconsumed, the engine is fixed, and the protection changes only by name.
   const isMapped = wanted.mqttPrefix || wanted.amqpExchange;
   const kept: OwnSettings = ['engine', 'protected', ...(isMapped ? (['keepUnconsumed'] as const) : [])];
-  const isForJobs = (setting: keyof Settings): boolean =>
-    hasJobs === true && own[setting] === (JOB_TOPIC_SETTINGS as Settings)[setting];
   const isReset = (setting: keyof Settings): boolean =>
-    !(setting in wanted) && !kept.includes(setting) && !isForJobs(setting);
-  const byDefault = plan.prunes && !isManaged ? namesOf(own).filter(isReset) : [];
+    !(setting in wanted) && ![...kept, ...forJobs].includes(setting);
+  const byDefault = plan.prunesAt(name) && !isManaged ? namesOf(own).filter(isReset) : [];
   const before = { ...exported, engine: topic.settings.engine };
   const details = differences(
     { partitions: had, ...written(before) },
@@ -150,7 +174,7 @@ async function planChange(
   );
   if (details.length === 0) return topic;
   const request = { call: 'alterTopic', name, partitions, settings: wanted, byDefault } as const;
-  const altered = await item.check(() => plan.api.broker.call({ ...request, ...validation(plan, name) }));
+  const altered = await item.check(() => plan.validate({ ...request, ...limitCheck(plan, name) }));
   plan.add('change', 'topic', name, details, () => plan.session.call(request));
   const losses = topicLosses(topic.settings, altered.topic.settings);
   const asked = topicLosses(topic.settings, { ...topic.settings, ...wanted });
@@ -163,7 +187,8 @@ async function planChange(
 }
 
 function planMode(entry: Entry, plan: Plan, name: string, before: TopicMode = 'read-write'): void {
-  const mode = entry.choice(TOPIC_MODES, plan.prunes ? 'read-write' : before);
+  if (plan.app !== undefined && entry.given) entry.refuse('can only be set by an administrator');
+  const mode = entry.choice(TOPIC_MODES, plan.prunes && plan.app === undefined ? 'read-write' : before);
   const details = differences({ mode: before }, { mode });
   plan.add('change', 'topic', name, details, () => plan.session.call({ call: 'topicAccess', name, mode }), true);
 }
@@ -181,6 +206,10 @@ async function planBinding(entry: Entry, plan: Plan, name: string): Promise<void
   };
   const counts = [binding.value.length, binding.key.length];
   if (Math.max(...counts) === 0 || Math.max(...counts) > 16) entry.refuse('value or key must name 1 to 16 subjects');
+  // A binding restricts who may change and delete the subject, so it needs the same right as those.
+  for (const subject of [...binding.value, ...binding.key])
+    if (!registry.topicsBoundTo(subject).includes(name))
+      await entry.check(() => session.require('alterConfigs', resourceOf(subject)));
   const before = registry.get('topic', name);
   record(registry, (await entry.check(() => bind(registry, name, binding))).writes);
   const details = before ? differences(before, binding) : differences(undefined, compact(binding, BINDING_DEFAULTS));
@@ -215,45 +244,67 @@ async function planDeletions(plan: Plan, names: readonly string[]): Promise<void
     );
     const delayed = scheduled?.reduce((sum, { topic, messages }) => sum + (topic === name ? messages : 0), 0);
     const held = stored === null || delayed === undefined ? null : stored + delayed;
-    plan.destroys({ ...lossOf(['its messages, also the delayed ones'], held), impact });
+    // In a topic that has no consumer, no message is finished, unless it is the result of a job.
+    const isResults = name.endsWith(resultsTopicOf('')) && plan.storedTopics.get(name)?.settings.keyIndex;
+    const isFinished =
+      delayed === 0 && (isResults || impact.effects.length > 0) && lossIn({ ...impact, deleted: 0 }) === 0;
+    plan.destroys({
+      ...lossOf(['its messages, also the delayed ones'], held),
+      ...unfinished(isFinished ? 0 : held),
+      impact,
+    });
   }
 }
 
 export const topics: Section = {
   async read(cluster) {
     const registry = await cluster.api.schemas.read();
-    return [...(await present(cluster))].map(([name, { topic, exported, mode }]) => {
+    const queues = await queuesOf(cluster);
+    const all = await present(cluster, queues);
+    const isUntouched = await untouchedTopics(cluster, queues);
+    return [...all].flatMap(([name, { topic, own, exported, mode, implied, hasDefaultCount }]) => {
       const binding = registry.get('topic', name);
-      const schema = binding && sortedFields(compact(binding, BINDING_DEFAULTS));
-      const fields = { name, partitions: topic.partitions.length, settings: written(exported), mode, schema };
-      return compact(fields, { mode: 'read-write' });
+      const extras = compact(
+        {
+          mode: cluster.app === undefined ? mode : undefined,
+          schema: binding && sortedFields(compact(binding, BINDING_DEFAULTS)),
+        },
+        { mode: 'read-write' },
+      );
+      if (Object.keys(extras).length === 0 && isUntouched(topic, own)) return [];
+      const settings = picked(
+        exported,
+        namesOf(exported).filter((setting) => !implied.includes(setting)),
+      );
+      const partitions = hasDefaultCount && !isBrokers(topic, cluster) ? undefined : topic.partitions.length;
+      return { ...compact({ name, partitions, settings: written(settings) }), ...extras };
     });
   },
 
   async plan(entry, plan) {
-    const existing = await present(plan);
+    const existing = await present(plan, plan.prunes ? await queuesOf(plan) : []);
     const mapped = new Map<string, TopicSettings>();
     const unbound: string[] = [];
-    const ofJobs = await jobTopics(plan);
     const listed = await plan.each(entry, async (item, claim) => {
       const fields = item.fields('name', 'partitions', 'settings', 'mode', 'schema');
       const name = fields.name.text();
       claim(name);
+      await plan.requireOwn(fields.name, name);
       plan.topics.add(name);
       const partitions = fields.partitions.given ? fields.partitions.integer(1, PARTITIONS_PER_TOPIC_MAX) : undefined;
       const settings = settingsOf(fields.settings);
       const before = existing.get(name);
       const after = await (before
-        ? planChange(item, plan, { ...before, hasJobs: ofJobs.has(name) }, partitions, settings)
+        ? planChange(item, plan, before, partitions, settings)
         : planCreation(item, plan, name, partitions, settings));
       plan.listedTopics.set(name, after);
       checkMappings(fields.settings, name, after.settings, mapped);
       planMode(fields.mode, plan, name, before?.mode);
       await planBinding(fields.schema, plan, name);
-      if (!fields.schema.given) unbound.push(name);
+      if (!fields.schema.given && plan.covers(name)) unbound.push(name);
     });
     const unlisted = [...existing.values()].flatMap(({ topic }) =>
-      plan.prunes && !listed.has(topic.name) ? topic : [],
+      plan.prunesAt(topic.name) && !listed.has(topic.name) ? topic : [],
     );
     const unused = (): string[] => {
       const isImplicit = implicitTopics(plan);

@@ -1,43 +1,52 @@
 /** `callboard export` and `callboard apply`: the cluster's configuration as a YAML file. */
 
-import type { Command } from 'commander';
+import { dirname } from 'node:path';
+import { type Command, Option } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
+import type { Applied } from '../../admin/configuration/configuration.ts';
+import type { Path } from '../../admin/configuration/entry.ts';
+import type { Change } from '../../admin/configuration/plan.ts';
 import { printable } from '../../base/printable.ts';
-import type { Impact } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
-import { usage } from '../exit.ts';
+import { CommandError, EXIT, usage } from '../exit.ts';
+import { parseGrace } from '../parse.ts';
 import { readLimitedText, TooLargeError } from '../read-limited.ts';
+import { resolveSecrets } from '../secret-references.ts';
 
-interface Change {
-  readonly action: 'create' | 'change' | 'delete';
-  readonly kind: string;
-  readonly name: string;
-  readonly details: readonly string[];
-  readonly destroys?: string;
-  readonly byOmission?: true;
-  readonly impact?: Impact;
-}
-type Path = readonly (string | number)[];
+type Problem = { readonly path: Path; readonly message: string };
 
 /** Longer than the node works on one request. */
 const TIMEOUT = '2min';
 const FILE_BYTES_MAX = 32 * 1024 * 1024;
 const SIGNS = { create: '+', change: '~', delete: '-' };
+const INCOMPLETE = 'A part of the changes may have been made. Apply the file again to make the rest.';
+
+/** @param conflicting the option for passwords, which an app's file does not have. */
+const appOption = (conflicting: string): Option =>
+  new Option('--app <name>', "only this app's topics, queues, schemas and grants; its own login is enough").conflicts(
+    conflicting,
+  );
+
+const pathOf = (app: string | undefined): string =>
+  app === undefined ? '/configuration' : `/apps/${encodeURIComponent(app)}/configuration`;
 
 export function exportCommand(context: CommandContext): Command {
   const self = withAdminUrl(
     command('export', 'Print the topics, queues, users, rules and other configuration as YAML.', [
       'callboard export > cluster.yaml',
+      'callboard export --app shop > shop.yaml',
       'callboard export --with-passwords | callboard apply - --profile staging',
     ]),
     TIMEOUT,
-  ).option('--with-passwords', 'include the hashes of passwords, so that accounts keep them in another cluster');
-  return self.action(async ({ withPasswords = false }) => {
-    const document = await callAdmin<object>(self, context, 'GET', '/configuration', { passwords: withPasswords });
+  )
+    .addOption(appOption('withPasswords'))
+    .option('--with-passwords', 'include the hashes of passwords, so that accounts keep them in another cluster');
+  return self.action(async ({ app, withPasswords }) => {
+    const document = await callAdmin<object>(self, context, 'GET', pathOf(app), { passwords: withPasswords });
     if (globalsOf(self, context).json) print(context, true, document, () => '');
     else context.console.output.write(stringifyYaml(document));
   });
@@ -48,54 +57,71 @@ export function applyCommand(context: CommandContext): Command {
     command('apply', 'Create and change what a configuration file lists. An invalid file changes nothing.', [
       'callboard apply cluster.yaml --dry-run',
       'callboard apply cluster.yaml --prune',
+      'callboard apply shop.yaml --app shop --check',
     ]),
     TIMEOUT,
   )
     .argument('<file>', 'YAML or JSON, as "export" writes it; - reads standard input')
+    .addOption(appOption('grace'))
     .option('--dry-run', 'only show the changes')
+    .option('--check', `like --dry-run, and exit with ${EXIT.differs} if there are any`)
     .option('--prune', "also delete and reset what the file's sections do not list")
+    .option('--grace <time>', 'keep the passwords that the file replaces valid for this long')
     .option('--yes', 'confirm the deletions, and the changes that destroy messages');
-  return self.action(async (name: string, { dryRun = false, prune = false, yes = false }) => {
+  return self.action(async (name: string, { app, check = false, dryRun = check, prune = false, grace, yes }) => {
+    const graceMs = grace === undefined ? undefined : parseGrace(grace);
     const file = parseYaml(name === '-' ? 'standard input' : name, await read(name, context));
     const document = documentOf(file);
+    const located = (problems: readonly Problem[], hint?: string): Error =>
+      invalid(
+        problems.map(({ path, message }) => `${locate(file, path)}: ${message}`),
+        hint,
+      );
+    // An app's file has no secrets, so it cannot make this machine read any.
+    const unresolved =
+      app === undefined ? resolveSecrets(document.users, dirname(name), context.console.environment) : [];
+    if (unresolved.length > 0) throw located(unresolved);
+
     const { json } = globalsOf(self, context);
-    const request = (isDry: boolean) =>
-      callAdmin<{ changes: Change[]; more: boolean }>(self, context, 'POST', '/configuration', {
-        document,
-        prune,
-        dryRun: isDry,
-      }).catch((error) => {
-        if (!(error instanceof AdminRefusal)) throw error;
-        const { problems, changes = [] } = error.details as {
-          problems?: { path: Path; message: string }[];
-          changes?: Change[];
-        };
-        if (!json) print(context, false, null, () => describe(changes));
-        throw problems ? invalid(problems.map(({ path, message }) => `${locate(file, path)}: ${message}`)) : error;
-      });
-    if (!dryRun && !yes && (prune || canConfirm(context))) await confirmLosses(context, (await request(true)).changes);
+    const request = (isDry: boolean): Promise<Applied> =>
+      callAdmin<Applied>(self, context, 'POST', pathOf(app), { document, prune, graceMs, dryRun: isDry });
     const changes: Change[] = [];
-    for (let more = true; more; ) {
-      const part = await request(dryRun);
-      changes.push(...part.changes);
-      if (!json) print(context, false, null, () => describe(part.changes));
-      more = part.more;
+    const report = (part: readonly Change[]): void => {
+      changes.push(...part);
+      if (!json) print(context, false, null, () => describe(part));
+    };
+    try {
+      if (!dryRun && !yes && (prune || canConfirm(context)))
+        await confirmLosses(context, (await request(true)).changes);
+      for (let more = true; more; ) {
+        const part = await request(dryRun);
+        report(part.changes);
+        more = part.more;
+      }
+    } catch (error) {
+      const details: { problems?: Problem[]; changes?: Change[] } = error instanceof AdminRefusal ? error.details : {};
+      report(details.changes ?? []);
+      if (json && changes.length > 0) print(context, true, { dryRun, changes }, () => '');
+      if (details.problems) throw located(details.problems, changes.length > 0 ? INCOMPLETE : undefined);
+      const isCutOff = !dryRun && error instanceof CommandError && error.exitCode === EXIT.unreachable;
+      throw isCutOff ? new CommandError(error.exitCode, error.message, `${error.hint} ${INCOMPLETE}`) : error;
     }
     const count = `${changes.length} change${changes.length === 1 ? '' : 's'}`;
     print(context, json, { dryRun, changes }, () =>
       changes.length === 0 ? 'Nothing to change.' : dryRun ? `Would make ${count}.` : `Made ${count}.`,
     );
+    if (check && changes.length > 0) throw new CommandError(EXIT.differs, 'the cluster differs from the file');
   });
 }
 
-/** A script confirms deletions with --prune, and lower limits by stating them. Omitting a setting confirms nothing. */
+/** A script confirms lower limits by stating them. What it omits may destroy only finished messages. */
 async function confirmLosses(context: CommandContext, changes: readonly Change[]): Promise<void> {
   const losses = changes.filter(({ action, destroys }) => action === 'delete' || destroys !== undefined);
-  const unasked = losses.filter(({ byOmission }) => byOmission);
+  const unasked = losses.filter(({ byOmission, dropsUnfinished }) => byOmission || dropsUnfinished);
   if (unasked.length > 0 && !canConfirm(context))
     throw usage(
-      `the file omits settings whose defaults would destroy messages:\n${describe(unasked)}`,
-      'Nothing was changed. Add the settings to the file, or confirm with --yes.',
+      `pruning what the file omits would destroy messages:\n${describe(unasked)}`,
+      'Nothing was changed. Add these objects or settings to the file, or confirm with --yes.',
     );
   if (losses.length > 0) await confirm(context, `${describe(losses)}\nDelete these?`);
 }
@@ -109,10 +135,10 @@ async function read(name: string, { console }: CommandContext): Promise<string> 
   }
 }
 
-const invalid = (problems: readonly string[]): Error =>
-  usage(problems.map(printable).join('\n'), 'Nothing was changed.');
+const invalid = (problems: readonly string[], hint = 'Nothing was changed.'): Error =>
+  usage(problems.map(printable).join('\n'), hint);
 
-function documentOf({ document, errors, where }: YamlFile): unknown {
+function documentOf({ document, errors, where }: YamlFile): Record<string, unknown> {
   const problems = errors.map(({ where: at, message }) => `${at}: ${message}`);
   visit(document, {
     Scalar(_key, { type, value, range }) {

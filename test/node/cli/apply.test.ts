@@ -147,7 +147,7 @@ test("an export has the settings that topics got from the node's file, and pruni
   t.teardown(() => own.node.stop());
   await own.run('topic create kept .DLQ.group .RETRY.group plugin.tally.state.kept');
   const { out } = await own.run('export');
-  t.regex(out, /name: kept\n.*\n +settings:\n +retentionMs: 90d/);
+  t.regex(out, /name: kept\n +settings:\n +retentionMs: 90d/);
   for (const file of [out, 'topics: [{ name: kept }]'])
     t.is((await own.run('apply - --prune', file)).out, 'Nothing to change.\n');
 });
@@ -168,7 +168,11 @@ test('--prune spares the topics that are in use, whatever their names', async (t
   await client.jobs('mails').add('welcome', {});
   await client.jobs('mails').add('reminder', {}, { id: 'later', delayMs: '1h' });
   t.is((await own.run('apply - --prune', topics)).out, 'Nothing to change.\n');
-  const { out } = await own.run('apply - --prune', `${topics}\nqueues: []`);
+  const unconfirmed = await own.run('apply - --prune', `${topics}\nqueues: []`);
+  t.like(unconfirmed, { code: 2, out: '' });
+  t.regex(unconfirmed.err, /- queue mails\n.*--yes/s);
+  t.notRegex(unconfirmed.err, /queue work/);
+  const { out } = await own.run('apply - --prune --yes', `${topics}\nqueues: []`);
   t.deepEqual(out.match(/^- .*/gm), ['- queue mails', '- queue work', '- topic mails', '- topic mails.results']);
   t.regex(out, /queue mails\n +! destroys its unfinished messages \(it holds up to 2\)/);
   t.is((await own.run('apply - --prune', `${topics}\nqueues: []`)).out, 'Nothing to change.\n');
@@ -210,8 +214,8 @@ test('a change that destroys messages names them, and needs confirmation', async
   t.is(await asking, 1);
   t.regex((await own.run('apply - --prune --yes', ledger(''))).out, /365d -> \(default\).*Made 1 change/s);
   await own.run('pub ledger c --delay 1h');
-  // As in 0.2.0, a script confirms a deletion with --prune alone.
-  const pruned = await own.run('apply - --prune', 'topics: [{ name: plain }]');
+  t.is((await own.run('apply - --prune', 'topics: [{ name: plain }]')).code, 2);
+  const pruned = await own.run('apply - --prune --yes', 'topics: [{ name: plain }]');
   t.regex(pruned.out, /^- topic ledger\n.*! destroys its messages.*up to 3.*Made 1 change/s);
 });
 
@@ -252,7 +256,9 @@ test('nothing is deleted or reset without --prune, and with it only in the secti
   );
   t.regex((await run('export')).out, /name: billing/);
   t.is((await run('apply - --prune', file)).out, 'Nothing to change.\n');
-  t.regex((await run('apply - --prune', 'users: []')).err, /must list admin/);
+  const withoutUsers = await run('apply - --prune --dry-run', 'users: []');
+  t.regex(withoutUsers.out, /^- user billing$/m);
+  t.notRegex(withoutUsers.out, /user admin/);
   const access =
     'users: [{ name: admin, admin: true }]\nrules: [{ user: ops, action: read, name: t }]\nquotas: []\nalerts: []\nsettings: {}';
   t.is((await run('apply - --prune', access)).err, '');
@@ -291,6 +297,14 @@ test('a job queue keeps its setup through pruning, and does not run finished job
   t.like((await client.admin().describeTopic('charges')).topic.settings, { keepUnconsumed: true, keyIndex: true });
   const { out: exported } = await target.run('export --json');
   const others = JSON.parse(exported);
+  t.deepEqual(
+    others.queues.find(({ name }: { name: string }) => name === 'charges'),
+    queue,
+  );
+  t.deepEqual(
+    others.topics.filter(({ name }: { name: string }) => name.startsWith('charges')),
+    topics,
+  );
   const withOwn = (section: 'topics' | 'queues', own: object) =>
     others[section].map((one: { name: string }) => (one.name === 'charges' ? own : one));
   const file = JSON.stringify({ topics: withOwn('topics', topics[0] as object), queues: withOwn('queues', queue) });

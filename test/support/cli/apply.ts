@@ -65,8 +65,9 @@ schemas:
 
 export const commandsOf =
   (server: string) =>
-  async (words: string, input = '', user = 'admin', password = PASSWORD) => {
+  async (words: string, input = '', user = 'admin', password = PASSWORD, environment = {}) => {
     const console = testConsole(input, {
+      ...environment,
       CALLBOARD_SERVER: server,
       CALLBOARD_USER: user,
       CALLBOARD_PASSWORD: password,

@@ -192,6 +192,8 @@ const API: Record<string, HttpRow> = {
   'PUT /settings/:key': ['alterConfigs cluster', { body: { value: 3 } }],
   'DELETE /settings/:key': ['alterConfigs cluster'],
   // No rule suffices for these: they are for administrators.
+  'GET /apps/:name/configuration': ['', { status: 403 }],
+  'POST /apps/:name/configuration': ['', { status: 403, body: { document: {} } }],
   'GET /configuration': ['', { status: 403 }],
   'POST /configuration': ['', { status: 403, body: { document: {} } }],
   'GET /cluster': [DESCRIBE],

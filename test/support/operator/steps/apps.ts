@@ -38,7 +38,14 @@ async function hostGuest(operator: Operator, { source: topic, pick }: Draw): Pro
   await createApp(operator, GUEST);
   await operator.run({ cli: `app grant ${GUEST} consume ${topic}`, api: ['POST', `/apps/${GUEST}/grants`, grant] });
   await operator.run({ cli: `queue create ${GUEST}.work --topic ${topic}`, login });
-  await operator.run({ cli: `topic create ${GUEST_TOPIC} --partitions 1 --set archive=true`, login });
+  // Its pruning must leave the topics of the application alone.
+  const document = { topics: [{ name: GUEST_TOPIC, partitions: 1, settings: { archive: true } }] };
+  await operator.run({
+    cli: `apply - --app ${GUEST} --prune`,
+    input: JSON.stringify(document),
+    api: ['POST', `/apps/${GUEST}/configuration`, { document, prune: true }],
+    login,
+  });
   if (await operator.run({ cli: `pub ${GUEST_TOPIC} secret`, login }))
     await until("the guest's archive", readNotes, { accept: ({ length }) => length > 0 });
   await app.send(topic);
@@ -76,7 +83,13 @@ async function fillApp(operator: Operator, { consumer, source }: Draw): Promise<
 export const APP_ACTIONS: readonly Action[] = [
   {
     name: 'a guest app comes and goes',
-    covers: ['app grant', 'app revoke', 'POST /apps/{}/grants', 'DELETE /apps/{}/grants'],
+    covers: [
+      'app grant',
+      'app revoke',
+      'POST /apps/{}/grants',
+      'DELETE /apps/{}/grants',
+      'POST /apps/{}/configuration',
+    ],
     weight: 2,
     needs: 'accounts',
     run: (operator, draw) => hostGuest(operator.hastily, draw),
