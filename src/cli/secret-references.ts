@@ -1,7 +1,7 @@
 /** Replaces the references to secrets in a configuration by the secrets, which it reads on this machine. */
 
 import { resolve } from 'node:path';
-import { SECRET_REFERENCES } from '../model/access/secret-references.ts';
+import { SECRET_REFERENCES } from '../model/operations/configuration.ts';
 import { readSecret, trimSecret } from './credentials.ts';
 import type { Console } from './dependencies.ts';
 

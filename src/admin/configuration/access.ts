@@ -5,8 +5,8 @@ import { type Account, AUTH_NAMESPACE, documentKeys } from '../../core/access/po
 import { checkRule, isUserName, USER_NAME_RULE } from '../../core/access/rules.ts';
 import { ACTIONS, type AclRule, CLUSTER, RESOURCE_TYPES } from '../../model/access/access.ts';
 import { NO_PASSWORD } from '../../model/access/password-hash.ts';
-import { SECRET_REFERENCES } from '../../model/access/secret-references.ts';
 import { ownerOfQuota, QUOTAS_MAX, type Quota, USER_MARK } from '../../model/budgets/quota.ts';
+import { SECRET_REFERENCES } from '../../model/operations/configuration.ts';
 import { BYTE_UNITS, showBytes, showTime } from '../../model/units.ts';
 import { Apps } from '../apps/apps.ts';
 import { disownArchives } from '../apps/archives.ts';

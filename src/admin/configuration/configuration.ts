@@ -2,6 +2,7 @@
 
 import { SCHEMAS_NAMESPACE } from '../../model/metadata/schemas.ts';
 import type { SectionName } from '../../model/metadata/state-kinds.ts';
+import type { Applied } from '../../model/operations/configuration.ts';
 import type { Impact } from '../../model/operations/impact.ts';
 import { RegistryError } from '../../schemas/registry.ts';
 import { readApps } from '../apps/storage.ts';
@@ -106,13 +107,6 @@ export interface Options {
   readonly dryRun: boolean;
   /** How long the passwords that the document replaces stay valid. By default they end at once. */
   readonly graceMs?: number | undefined;
-}
-
-export interface Applied {
-  /** Those that were made, or that a dry run would make. */
-  readonly changes: readonly Change[];
-  /** Time ran out or the plan became outdated, and repeating the request makes the other changes. */
-  readonly more: boolean;
 }
 
 /** @throws ApiError with `problems` if the document is invalid, or with `changes` if a step fails after others. */

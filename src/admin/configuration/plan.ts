@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { appNameOf } from '../../model/budgets/app.ts';
-import type { Impact } from '../../model/operations/impact.ts';
+import type { Change } from '../../model/operations/configuration.ts';
 import type { QueueSettings } from '../../model/queues/queue.ts';
 import type { Topic } from '../../model/topics/topic.ts';
 import type { ReplyOf, RequestOf } from '../../requests/request.ts';
@@ -11,21 +11,7 @@ import type { Api } from '../api.ts';
 import type { Session } from '../session.ts';
 import { type Entry, Problem } from './entry.ts';
 
-export interface Change {
-  readonly action: 'create' | 'change' | 'delete';
-  readonly kind: string;
-  readonly name: string;
-  /** Such as `partitions: 4 -> 8`. Never a secret. */
-  readonly details: readonly string[];
-  /** The messages that the change destroys, such as `messages older than 7d`. */
-  readonly destroys?: string;
-  /** Stored messages are at stake only because the file omits a setting, which returns to its default. */
-  readonly byOmission?: true;
-  /** A deletion drops messages that their consumers have not finished, or that could not be counted. */
-  readonly dropsUnfinished?: true;
-  /** For a change that destroys messages: how many go at once, and for whom. Once it is made, this has its undo. */
-  readonly impact?: Impact;
-}
+export type { Change };
 
 export type Loss = Pick<Change, 'destroys' | 'byOmission' | 'dropsUnfinished' | 'impact'>;
 

@@ -3,10 +3,8 @@
 import { dirname } from 'node:path';
 import { type Command, Option } from 'commander';
 import { isMap, isNode, isScalar, isSeq, visit } from 'yaml';
-import type { Applied } from '../../admin/configuration/configuration.ts';
-import type { Path } from '../../admin/configuration/entry.ts';
-import type { Change } from '../../admin/configuration/plan.ts';
 import { printable } from '../../base/printable.ts';
+import type { Applied, Change } from '../../model/operations/configuration.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
 import { parseYaml, stringifyYaml, suspiciousCharacter, type YamlFile } from '../../settings/yaml-file.ts';
 import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
@@ -17,6 +15,7 @@ import { parseGrace } from '../parse.ts';
 import { readLimitedText, TooLargeError } from '../read-limited.ts';
 import { resolveSecrets } from '../secret-references.ts';
 
+type Path = readonly (string | number)[];
 type Problem = { readonly path: Path; readonly message: string };
 
 /** Longer than the node works on one request. */

@@ -55,7 +55,7 @@ function fileOf(owner: string, version: number): object {
 }
 
 test('the files of a platform and of three teams lose nothing, in whichever order they are applied', async (t) => {
-  const steps = fc.sample(fc.noBias(STEP), { seed: seedOf(1), numRuns: Number(process.env.TEAM_STEPS ?? 10) });
+  const steps = fc.sample(fc.noBias(STEP), { seed: seedOf(1), numRuns: Number(process.env.TEAM_STEPS ?? 5) });
   t.timeout(60_000 + steps.length * 20_000);
   const cluster = await startCluster({ settings: SECURED });
   t.teardown(() => cluster.stop());

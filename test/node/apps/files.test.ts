@@ -166,7 +166,7 @@ test("another app's backlog makes a prune need --yes, and its queue stays unname
   t.regex(refused.err, /protected/);
   t.notRegex(refused.out + refused.err, /bank/);
   await run('queue alter bank.hidden --set protected=false');
-  await run('queue delete bank.hidden --yes');
+  await run('queue delete bank.hidden');
 });
 
 test("an app's pruning needs --yes for unfinished messages, and leaves the other app alone", async (t) => {
