@@ -203,16 +203,14 @@ guides/actors:
   a-saga: [state machine or saga, compensate a failed step, add a job from an actor]
   sending-and-asking: [call an actor from my application, get a reply from an actor,
     read an actor's state from code, actors ask each other]
-  from-other-protocols: [send to an actor from Kafka MQTT or AMQP]
   reading-topics: [windowed aggregation, stream processing, count per minute, actor consumes a topic]
   testing: [unit test an actor]
   when-a-handler-fails: [actor throws an exception, actor crashes, actor retries]
   calling-other-systems: [call an external API or database from an actor, actor side effects]
-  changing-the-states-shape: [migrate actor state, actor state versioning]
-  in-production: [how many actors, actors in a cluster]
 
 guides/operating-actors:
   calling-an-actor-over-http: [actor REST API, ask an actor with curl]
+  calling-an-actor-from-other-protocols: [send to an actor from Kafka MQTT or AMQP]
   finding-a-stuck-actor: [inspect an actor's state, list actors, debug an actor, hot keys, actor alarm does not fire,
     actor does not respond]
   repairing-an-actor: [edit or reset an actor's state]
@@ -220,8 +218,9 @@ guides/operating-actors:
 
 guides/deploying-actors:
   top: [update actor code, deploy a new actor version, hot reload actors]
+  changing-the-states-shape: [migrate actor state, actor state versioning]
   going-back: [roll back actor code]
-  more-partitions: [scale actors]
+  more-partitions: [scale actors, how many actors, actors in a cluster]
 
 guides/plugins:
   top: [write a plugin, extend the broker with custom code, server-side hooks, plugin imports other files or packages,

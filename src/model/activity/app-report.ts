@@ -1,6 +1,6 @@
 /** The totals of apps by day or month, as the admin API, the command line and the portal show them. */
 import type { StoredBytes, TotalsDocuments, Traffic } from './app-totals.ts';
-import { addTraffic, DAY_MS, dayOf, firstKeptDay, raisePeaks } from './app-totals.ts';
+import { addTraffic, DAY_MS, dayOf, firstKeptDay, KEPT_MS, raisePeaks } from './app-totals.ts';
 
 const COUNTS = ['messagesIn', 'bytesIn', 'messagesOut', 'bytesOut', 'storedBytes'] as const;
 
@@ -15,9 +15,10 @@ export function appTotals(
   { by, from = '', to = '' }: { by: string; from?: string | undefined; to?: string | undefined },
 ): AppTotal[] {
   const periods = new Map<string, { traffic: Traffic; stored: StoredBytes }>();
-  for (let time = Date.parse(firstKeptDay(now)); time <= now; time += DAY_MS) {
+  const first = firstKeptDay(now);
+  for (let time = now - KEPT_MS; time <= now; time += DAY_MS) {
     const day = dayOf(time);
-    if (day < from || day.slice(0, to.length) > to) continue;
+    if (day < first || day < from || day.slice(0, to.length) > to) continue;
     const period = by === 'day' ? day : day.slice(0, 7);
     const sums = periods.get(period) ?? { traffic: {}, stored: {} };
     periods.set(period, sums);

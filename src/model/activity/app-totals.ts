@@ -30,10 +30,19 @@ export function appIdOfUser(documents: Documents, user: string): string | undefi
   return app && appIdOf(app);
 }
 
-export const dayOf = (time: number): string => new Date(time).toISOString().slice(0, 10);
+let dayFormat: Intl.DateTimeFormat | undefined;
 
-export const firstKeptDay = (now: number): string =>
-  dayOf(Date.UTC(new Date(now).getUTCFullYear(), new Date(now).getUTCMonth() - MONTHS_KEPT));
+/** Such as `2027-01-31`. */
+export function dayOf(time: number): string {
+  dayFormat ??= new Intl.DateTimeFormat('sv', { timeZone: 'UTC' });
+  return dayFormat.format(time);
+}
+
+export function firstKeptDay(now: number): string {
+  const [year = 0, month = 0] = dayOf(now).split('-').map(Number);
+  const months = 12 * year + month - 1 - MONTHS_KEPT;
+  return `${Math.floor(months / 12)}-${String((months % 12) + 1).padStart(2, '0')}-01`;
+}
 
 export function addTraffic(sums: Traffic, added: Traffic): void {
   for (const [id, row] of Object.entries(added)) sums[id] = row.map((count, at) => count + (sums[id]?.[at] ?? 0));
