@@ -2,11 +2,12 @@
 
 import type { Address, ArenaRef } from '../../runtime/actor.ts';
 import type { Sample } from '../../src/model/activity/metrics.ts';
+import type { UseRole } from '../../src/model/activity/use.ts';
 import type { OwnerChoice } from '../../src/model/components/actor-owners.ts';
 import type { ConnectorAction, ConnectorTest, SetAsideSelection } from '../../src/model/components/connectors.ts';
 import type { BrokerEvent, PluginAction, RecordOrigin } from '../../src/model/components/plugins.ts';
 import type { Result } from '../../src/model/faults.ts';
-import type { NodeId, Offset, PartitionId, PartitionIndex } from '../../src/model/ids.ts';
+import type { NodeId, Offset, PartitionId, PartitionIndex, TopicId } from '../../src/model/ids.ts';
 import type { DirectReply } from '../../src/model/replies.ts';
 import type { Topic } from '../../src/model/topics/topic.ts';
 import type { ActorStatus } from '../../src/requests/calls/cluster.ts';
@@ -147,6 +148,8 @@ export type AppCharge = { readonly throttleMs: number; readonly bytesPerSecond: 
 /** The app to which keyed actors belong, if any. */
 export type OwnerChange = Readonly<Record<'before' | 'after', string | undefined>>;
 
+export type UseCount = readonly [topic: TopicId, messages: number, bytes: number];
+
 export interface ActorAccess {
   /** The plugin's name. Undefined if it has no keyed actors, and so has all rights. */
   readonly actors: string | undefined;
@@ -176,6 +179,13 @@ export type PluginGatewayRequest =
       | { readonly type: 'findLeader'; readonly partition: PartitionId }
       /** Charges the produce rate of the writing actors' app, or else of the topic's → {@link AppCharge}. */
       | ({ readonly type: 'chargeApp'; readonly topic: string; readonly amount: number } & Pick<ActorAccess, 'actors'>)
+      /** Adds what keyed actors have committed to the record of uses, and to the totals of their app. */
+      | {
+          readonly type: 'countUse';
+          readonly actors: string;
+          readonly role: UseRole;
+          readonly counts: readonly UseCount[];
+        }
       /** → {@link OwnerChange}, which the caller stores. */
       | ({ readonly type: 'chooseOwner'; readonly plugin: string } & OwnerChoice)
       /** → `[topic, Fault]` for each topic that the app's rights do not cover. */

@@ -12,7 +12,7 @@ import type { Sample } from '../../src/model/activity/metrics.ts';
 import type { ShardActivity } from '../../src/model/activity/shard-activity.ts';
 import { appOfTopic } from '../../src/model/budgets/app.ts';
 import { USER_MARK } from '../../src/model/budgets/quota.ts';
-import { ownerOfActors, pluginOfName } from '../../src/model/components/actor-owners.ts';
+import { ownerOfActors } from '../../src/model/components/actor-owners.ts';
 import { groupOfPlugin } from '../../src/model/components/components.ts';
 import { failed, ok, type Result } from '../../src/model/faults.ts';
 import { KIB, MIB } from '../../src/model/limits.ts';
@@ -127,7 +127,7 @@ class PluginGateway implements Actor<Inbox> {
   }
 
   #serve(message: Extract<PluginGatewayRequest, { request: number }>, caller: Caller): void {
-    const [metadata, { facts, plugins, security }] = [this.#metadata, this.#requests];
+    const [metadata, { facts, plugins, security, activity }] = [this.#metadata, this.#requests];
     switch (message.type) {
       case 'pluginCall':
         this.#enqueue(message.call, message.bytes ?? message.payload ?? NO_BYTES, caller);
@@ -168,6 +168,14 @@ class PluginGateway implements Actor<Inbox> {
         break;
       case 'chargeApp':
         this.#chargeApp(message, caller);
+        break;
+      case 'countUse':
+        // The broker knows from their declaration what actors read, so that is no use to record.
+        for (const [topic, messages, bytes] of message.counts)
+          if (message.role === 'produce')
+            activity?.produced(groupOfPlugin(message.actors), 'native', topic, messages, bytes);
+          else activity?.countForApp(groupOfPlugin(message.actors), 'consume', messages, bytes);
+        this.#respond(caller, ok(null));
         break;
       case 'chooseOwner':
         this.#respond(caller, chooseOwner(metadata, message));
@@ -222,10 +230,6 @@ class PluginGateway implements Actor<Inbox> {
 
   #chargeApp({ topic, amount: bytes, actors }: Extract<Inbox, { type: 'chargeApp' }>, caller: Caller): void {
     const { documents, quotas, quotaShares } = this.#metadata;
-    // Only some writes are charged, so the use has no rates.
-    const target = this.#metadata.topic(topic);
-    if (actors !== undefined && target !== undefined && pluginOfName(topic) !== actors)
-      this.#requests.activity?.produced(groupOfPlugin(actors), 'native', target.id, 0, 0);
     const app = ownerOfActors(documents, actors) ?? appOfTopic(documents, topic)?.name;
     const rate = app === undefined ? undefined : quotas.rateOfUser(app, 'produce');
     if (rate === undefined) this.#respond(caller, ok(null));

@@ -13,6 +13,7 @@ import { contentBytes } from '../../model/message.ts';
 import { outcomeTopicsOf } from '../../model/queues/job.ts';
 import { OMITTED_HEADER } from '../../model/topics/derived-topics.ts';
 import type { Topic } from '../../model/topics/topic.ts';
+import { countUse } from '../owner.ts';
 import { expect, listOf } from '../worker/definition.ts';
 import type { OffsetStore } from '../worker/offset-store.ts';
 import type { Progress } from '../worker/progress.ts';
@@ -93,6 +94,7 @@ export class SourceCursor implements Cursor {
         this.progress?.advanced();
         this.offset = end;
         api.count('dead_letters', failures.length);
+        countUse(broker, this.#tools.name, 'consume', [[this.#partition.topic, sealed]]);
       }
     });
   }

@@ -8,6 +8,7 @@ import { groupBy } from '../../base/collections.ts';
 import { crc32c } from '../../client/checksum.ts';
 import { CallboardError } from '../../client/errors.ts';
 import type { Writer } from '../../core/transaction/decide.ts';
+import { pluginOfGroup } from '../../model/components/plugins.ts';
 import type { PackedOffset } from '../../model/groups/group.ts';
 import { id, type Offset, type PartitionId, type TopicId } from '../../model/ids.ts';
 import { KIB, MIB } from '../../model/limits.ts';
@@ -17,6 +18,7 @@ import { BATCH_HEADER_BYTES, TRANSACTIONAL_FLAG } from '../../records/batch.ts';
 import { recordBytesMax } from '../../records/batch-builder.ts';
 import { stampTime } from '../../records/batch-policy.ts';
 import type { Broker } from '../broker.ts';
+import { countUse } from '../owner.ts';
 import type { ConsumePlan } from './consume-plan.ts';
 import type { Publisher } from './publisher.ts';
 import { buildBatch, runsOf, type TimedContent } from './records.ts';
@@ -105,6 +107,13 @@ export class Commit {
     const logged = isLogged && { logged: { batches, replies, group: plan.group, offsets: [offset] } };
     const end = { call: 'end', transaction: this.#transaction, ...this.#writer, commit: true, protocol: 2 } as const;
     const { writer, ends = appended } = await broker.transact({ ...end, ...logged });
+    if (plan.actors)
+      countUse(
+        broker,
+        pluginOfGroup(plan.group),
+        'produce',
+        writes.map(([, { topic, records }]) => [topic, records]),
+      );
     while (this.#replies.length > 0) await this.#deliver(this.#takeReplies());
     return { writer, ends: new Map(writes.map(([log], index) => [log, ends[index] as Offset | undefined])) };
   }

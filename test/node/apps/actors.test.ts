@@ -107,6 +107,17 @@ test.serial(
   },
 );
 
+test.serial("what actors read and publish counts for their app's totals", async (t) => {
+  const meter = await create('meter');
+  await operator.addPlugin(writeActors('meters', "from: { topics: 'meter.in' },"), {}, { app: 'meter' });
+  const message = { topic: 'meter.in', key: 'k', value: 'abc', headers: { to: 'meter.out' } };
+  await meter.client.producer().sendBatch(Array(100).fill(message));
+  const sumOf = async (field: string): Promise<number> =>
+    (await admin.http('GET /app-usage?app=meter')).items.reduce((sum: number, row: never) => sum + row[field], 0);
+  await until(async () => (await sumOf('messagesIn')) >= 200 && (await sumOf('messagesOut')) >= 100);
+  t.deepEqual(await Promise.all(['messagesIn', 'messagesOut', 'bytesOut'].map(sumOf)), [200, 100, 300]);
+});
+
 test.serial('what actors publish to counts as a use when a topic, queue or app is deleted', async (t) => {
   const note = /The actors saga publish to topic payments\.charges/;
   await operator.queues.declare('payments.charges', { topics: ['payments.charges'] });
