@@ -156,7 +156,7 @@ function* countDeletion(context: RequestContext, { name }: RequestOf<'dropQueue'
   const { size } = new Set(parts.flatMap(({ workers = [] }) => workers.map((worker) => worker.id)));
   const notes = size > 0 ? [`It has ${countText(size, 'connected worker')}.`] : [];
   if (definitionOf(context.metadata.documents, name).settings.jobs)
-    notes.push('Its topics stay, with the records of its completed and failed jobs.');
+    notes.push('Deleting the queue does not delete its topics, which hold its completed and failed jobs.');
   const topics = parts.flatMap(({ queue }) => ('topic' in queue ? queue.topic : []));
   const own = context.metadata.topic(name)?.id ?? [];
   notes.push(...publisherNotes(context, topics.concat(own), ', and the queue no longer gets those messages'));

@@ -39,6 +39,9 @@ export const isGrant = ({ effect, address, type, action, name }: AclRule): boole
   (action === ACTION_OF.produce || action === ACTION_OF.consume) &&
   checkName('topic', name).ok;
 
+/** The platform's export leaves such a grant out, or applying it would bring the grant back after the team has revoked it. */
+export const isTeamGrant = ({ declaredBy }: StoredRule): boolean => declaredBy === 'app';
+
 export function grantsIn(rules: readonly AclRule[]): App['grants'] {
   const topics = (access: Grant): string[] =>
     rules

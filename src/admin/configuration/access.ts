@@ -10,7 +10,7 @@ import { SECRET_REFERENCES } from '../../model/operations/configuration.ts';
 import { BYTE_UNITS, showBytes, showTime } from '../../model/units.ts';
 import { Apps } from '../apps/apps.ts';
 import { disownArchives } from '../apps/archives.ts';
-import { isAppRule, type StoredRule } from '../apps/rules.ts';
+import { isAppRule, isTeamGrant, type StoredRule } from '../apps/rules.ts';
 import { readApps } from '../apps/storage.ts';
 import type { Entry } from './entry.ts';
 import { hashOf, secretOf } from './passwords.ts';
@@ -160,7 +160,9 @@ export const rules: Section = {
   async read({ api, session }) {
     const apps = await readApps(api.broker);
     const all = sortedBy(
-      (await session.call({ call: 'acls' })).rules.filter((rule) => !(apps.has(rule.user) && isAppRule(rule))),
+      (await Apps.load(api, session)).rules.filter(
+        (rule) => !isTeamGrant(rule) && !(apps.has(rule.user) && isAppRule(rule)),
+      ),
       (rule) => `${rule.user}\0${documentKeys.rule(rule)}`,
     );
     return all.map(({ user, effect, action, type, name, prefix, address }) =>

@@ -14,9 +14,11 @@ import {
   outcomesText,
   showLimit,
 } from '../../model/budgets/app.ts';
+import { RESULT_PARTITIONS, resultsTopicOf } from '../../model/queues/job.ts';
+import { deadLetterTopicOf } from '../../model/queues/named-queue.ts';
 import { BYTE_UNITS } from '../../model/units.ts';
 import { APPS_MAX, Apps } from '../apps/apps.ts';
-import { isGrant, type StoredRule } from '../apps/rules.ts';
+import { grantsIn, isGrant, isTeamGrant, type StoredRule } from '../apps/rules.ts';
 import type { Entry } from './entry.ts';
 import { grantsOf, planGrants } from './grants.ts';
 import { compact, differences, type Plan, type Section } from './plan.ts';
@@ -44,7 +46,15 @@ export function checkPartitions(item: Entry, plan: Plan, name: string, limit: nu
   const existing = [...plan.storedTopics].map(([topic, { partitions }]) => [topic, partitions.length] as const);
   const own = (topics: typeof planned) => [...new Map(topics)].filter(([topic]) => appNameOf(topic) === name);
   const total = (topics: typeof planned): number => topics.reduce((sum, [, count]) => sum + count, 0);
-  const after = own([...existing, ...planned]);
+  const ofJobs = [...plan.queues].flatMap(([queue, { jobs, deadLetterTopic = deadLetterTopicOf(queue) }]) =>
+    jobs
+      ? ([
+          [resultsTopicOf(queue), Object.keys(RESULT_PARTITIONS).length],
+          [deadLetterTopic ?? '', 1],
+        ] as const)
+      : [],
+  );
+  const after = own([...ofJobs, ...existing, ...planned]);
   if (limit === null || total(after) <= Math.max(limit, total(own(existing)))) return;
   const outcomes = outcomesText(total(after.filter(([topic]) => isOutcomeTopic(topic))));
   item.refuse(
@@ -75,9 +85,10 @@ export const apps: Section = {
     return present.names
       .map((name) => present.definitionOf(name))
       .filter(({ state }) => state !== 'deleting')
-      .map(({ name, team, limits, grants }) =>
-        compact({ name, ...(team !== null && { team }), ...shown(limits), ...grants }, shown(APP_DEFAULTS)),
-      );
+      .map(({ name, team, limits }) => {
+        const grants = grantsIn(present.rules.filter((rule) => rule.user === name && !isTeamGrant(rule)));
+        return compact({ name, ...(team !== null && { team }), ...shown(limits), ...grants }, shown(APP_DEFAULTS));
+      });
   },
 
   async plan(entry, plan) {

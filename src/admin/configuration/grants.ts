@@ -33,7 +33,7 @@ export async function grantsOf(fields: Record<Grant, Entry>, grantee: string, pl
   for (const access of GRANTS)
     for (const topic of new Set(fields[access].texts())) {
       const rule = await fields[access].check(() => grantRule(grantee, access, topic));
-      await plan.requireOwn(fields[access], rule.name);
+      await plan.requireOwn(fields[access], rule.name, topic);
       rules.push(rule);
     }
   return rules;

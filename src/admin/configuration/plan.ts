@@ -89,10 +89,10 @@ export class Plan implements Cluster {
   }
 
   /** In an app's file, refuses a name outside the app. Call it before any look at the object, so that no error reveals it. */
-  async requireOwn(entry: Entry, name: string): Promise<void> {
+  async requireOwn(entry: Entry, name: string, shown = name): Promise<void> {
     if (this.app === undefined) return;
     if (!this.covers(name))
-      entry.refuse(`${name} is outside the app ${this.app}, whose names start with "${this.app}."`);
+      entry.refuse(`${shown} is outside the app ${this.app}, whose names start with "${this.app}."`);
     await entry.check(() => this.session.require('alterConfigs', { type: 'topic', name }));
   }
 

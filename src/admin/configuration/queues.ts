@@ -89,7 +89,11 @@ export const queues: Section = {
       const prunes = plan.prunesAt(name);
       const topics = fields.topics.texts();
       const missing = topics.find((topic) => !plan.topics.has(topic));
-      if (missing !== undefined) fields.topics.refuse(`topic ${missing} is not in the file, and will not exist`);
+      const reason =
+        plan.covers(missing ?? '') || plan.app === undefined
+          ? 'is not in the file, and will not exist'
+          : `does not exist, or is not granted to ${plan.app}`;
+      if (missing !== undefined) fields.topics.refuse(`topic ${missing} ${reason}`);
       const before = existing.get(name);
       const given = settingsOf(fields.settings);
       const { protected: _, ...resettable } = defaultsOf(name, given);

@@ -66,7 +66,9 @@ test('an app applies and exports its own file, and its export is that file', asy
   await bank.http.send('shop.mails', ['granted']);
   t.deepEqual(await shop.export(), SHOP);
   t.like(await shop.apply(SHOP, ' --prune --check'), UNCHANGED);
-  t.like(await run('apply - --prune --check', (await run('export')).out), UNCHANGED);
+  const exported = (await run('export')).out;
+  t.like(await run('apply - --prune --check', exported), UNCHANGED);
+  t.notRegex(exported, /produce:|later/, "the platform's export would bring back a grant that the team revokes");
 });
 
 test("the platform's pruning spares all that an app owns, and the subjects that it uses", async (t) => {
@@ -144,6 +146,9 @@ test("a refusal for the app's partitions states the share of its job queues", as
   t.is(code, 2);
   t.regex(err, /would have 13 partitions, and its partitionsMax is 12/);
   t.regex(err, SHARE);
+  const queues = topics.map(({ name }) => ({ name, topics: [name], settings: { jobs: true } }));
+  const withJobs = await shop.apply({ topics: topics.map(({ name }) => ({ name, partitions: 1 })), queues });
+  t.regex(withJobs.err, /would have 17 partitions/);
   await client.jobs('shop.second').add('a', {});
   await t.throwsAsync(client.jobs('shop.third').add('a', {}), { message: /A job queue takes .* 4 more/ });
 });

@@ -140,7 +140,7 @@ test('jobs are cleaned, purged and trimmed', async (t) => {
   await predicts(t, 'queue clean jobs --state failed', 'For queue jobs: 2 messages dropped.');
   await predicts(t, 'queue purge jobs', 'For queue jobs: 1 message dropped.');
   t.like(await jobs.counts(), { waiting: 0, delayed: 1 });
-  await predicts(t, 'queue delete jobs', 'For queue jobs: 1 message dropped.', /Its topics stay/);
+  await predicts(t, 'queue delete jobs', 'For queue jobs: 1 message dropped.', /does not delete its topics/);
 });
 
 test('a stricter limit drops what the dry run has counted', async (t) => {
