@@ -337,7 +337,7 @@ export class Client {
    */
   actors<Plugin extends ActorTypes = never>(
     name: [Plugin] extends [never] ? never : string,
-  ): Actors<Plugin['~actors']['state'], Plugin['~actors']['on']>;
+  ): Actors<Plugin['~actors']['state'], Plugin['~actors']['on'], Plugin['~actors']['key']>;
   actors<State = unknown>(name: string): Actors<State>;
   actors(name: string): Actors {
     this.#checkOpen();

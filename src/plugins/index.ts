@@ -1,7 +1,7 @@
 /** The public exports of `callboard/plugin`. See docs/guides/plugins.md. */
 /// <reference types="node" preserve="true" />
 
-import type { ActorTypes } from '../client/actors/calls.ts';
+import type { ActorTypes, MessageKey } from '../client/actors/calls.ts';
 import type { OutgoingMessage, Payload, Sent } from '../client/message.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
 import type { Credentials, Identity, Origin } from '../model/access/access.ts';
@@ -11,10 +11,17 @@ import type { Layout } from '../records/values/layout.ts';
 import type { KeyedBehavior } from './keyed/api.ts';
 import type { StandardSchema } from './standard-schema.ts';
 
-export type { ActorTypes } from '../client/actors/calls.ts';
+export type { ActorTypes, MessageKey } from '../client/actors/calls.ts';
 export { UnrecoverableError } from '../client/jobs/unrecoverable.ts';
 export type { ActorAlarm } from '../model/components/keyed-actors.ts';
-export type { ActorHandlers, ActorJobOptions, AlarmOptions, JobAnswer, KeyedActor } from './keyed/api.ts';
+export type {
+  ActorHandlers,
+  ActorJobOptions,
+  ActorsToSendTo,
+  AlarmOptions,
+  JobAnswer,
+  KeyedActor,
+} from './keyed/api.ts';
 export { withInput } from './standard-schema.ts';
 export type {
   Backoff,
@@ -425,12 +432,18 @@ export interface ActorsDefinition<State, Options = UntypedOptions, Name extends 
  *   on: { add: (self, by: number) => (self.state.count += by) },
  * });
  */
-export function defineActors<State, Options = UntypedOptions, Name extends string = string, On = unknown>(
-  definition: ActorsDefinition<State, Options, Name> & { readonly on?: On },
-): Plugin<never, Options> & ActorTypes<State, On> {
+export function defineActors<
+  State,
+  Options = UntypedOptions,
+  Name extends string = string,
+  On = unknown,
+  Receive = unknown,
+>(
+  definition: ActorsDefinition<State, Options, Name> & { readonly on?: On; readonly receive?: Receive },
+): Plugin<never, Options> & ActorTypes<State, On, MessageKey<On, Receive>> {
   const { configure, ...declared } = definition as ActorsDefinition<State, Options>;
   const pluginOf = ({ name, options, deadlineMs, start, stop, ...actors }: typeof declared) =>
-    ({ name, options, deadlineMs, start, stop, actors }) as Plugin<never, Options> & ActorTypes<State, On>;
+    ({ name, options, deadlineMs, start, stop, actors }) as Plugin<never, Options> & ActorTypes<State, On, never>;
   if (configure === undefined) return pluginOf(declared);
   return {
     ...pluginOf(declared),

@@ -1,4 +1,5 @@
 /** Runs the jobs of `testPlugin`, and stores their outcomes as a queue does. */
+import { resultJsonOf } from '../client/jobs/attempt.ts';
 import type { JobData, JobResult, RunningJob } from '../client/jobs/types.ts';
 import { errorText } from '../client/queue/content.ts';
 import type { ReceivedMessage } from '../client/received-message.ts';
@@ -38,6 +39,7 @@ export async function runJob(
   };
   try {
     const result = await handler({ id: job.header(PROPERTY.messageId), data: job.json() });
+    resultJsonOf(result);
     store(resultsTopicOf(job.topic), 'completed', { result });
   } catch (error) {
     store(deadLetterTopicOf(job.topic), 'failed', { error: { message: errorText(error) } });

@@ -105,7 +105,7 @@ const OPEN_LIST_MS = 30_000;
 const openLists = new WeakMap<ReconnectingConnection, WeakRef<OpenList>>();
 
 /** The keyed actors of one plugin. A value that is neither text nor bytes is sent as JSON. */
-export class Actors<State = unknown, On = UntypedHandlers> {
+export class Actors<State = unknown, On = UntypedHandlers, Key extends string = string> {
   readonly name: string;
   readonly #host: ActorsHost;
 
@@ -120,12 +120,14 @@ export class Actors<State = unknown, On = UntypedHandlers> {
    * @example const status = await client.actors<typeof saga>('saga').get('A-17').place(order, { requestId: 'place' });
    */
   get(key: string): ActorCalls<On, ActorAskOptions> {
-    return callsOf(async (input, options) => parseCallValue((await this.ask(key, inputOf(input), options)).value));
+    return callsOf(async (input, options) =>
+      parseCallValue((await this.ask(key as Key, inputOf(input), options)).value),
+    );
   }
 
   /** Like {@link get}, but each method works like {@link send}. */
   sendTo(key: string): ActorCalls<On, ActorSendOptions, Promise<ActorSent>> {
-    return callsOf(async (input, options) => this.send(key, inputOf(input), options));
+    return callsOf(async (input, options) => this.send(key as Key, inputOf(input), options));
   }
 
   /**
@@ -133,7 +135,7 @@ export class Actors<State = unknown, On = UntypedHandlers> {
    * whether the message was dropped.
    * @throws CallboardError UNKNOWN_TOPIC if no plugin of this name has started keyed actors.
    */
-  async send(key: string, value?: unknown, options: ActorSendOptions = {}): Promise<ActorSent> {
+  async send(key: Key, value?: unknown, options: ActorSendOptions = {}): Promise<ActorSent> {
     checkOptions(this.#host.connection.reporter, 'actors.send()', options, SEND_OPTIONS);
     const { requestId, headers = [], ...rest } = options ?? {};
     const message = { ...rest, ...this.#messageOf(key, value), headers: withRequestId(headers, requestId) };
@@ -145,7 +147,7 @@ export class Actors<State = unknown, On = UntypedHandlers> {
    * @throws CallboardError RESPONDER_FAILED if the message became a dead letter, or was refused, in which case the error's
    * `reply.isRefused` is true. After TIMED_OUT, the actor may still handle the message.
    */
-  async ask(key: string, value?: unknown, options: ActorAskOptions = {}): Promise<ReceivedMessage> {
+  async ask(key: Key, value?: unknown, options: ActorAskOptions = {}): Promise<ReceivedMessage> {
     checkOptions(this.#host.connection.reporter, 'actors.ask()', options, ASK_OPTIONS);
     const { headers = [], requestId, ...rest } = options;
     const { reply } = actorTopicsOf(this.name);

@@ -8,9 +8,16 @@ import { type OutgoingMessage, withHeader } from '../message.ts';
 export type UntypedHandlers = Record<string, (self: never, input?: unknown) => unknown>;
 
 /** What callers use of the type of `defineActors(…)`. The member exists only in the type. */
-export interface ActorTypes<State = unknown, On = unknown> {
-  readonly '~actors': { readonly state: State; readonly on: On };
+export interface ActorTypes<State = unknown, On = unknown, Key extends string = string> {
+  readonly '~actors': { readonly state: State; readonly on: On; readonly key: Key };
 }
+
+/** The type of the key in `send` and `ask`. Actors that have only `on` would refuse such a message, so no real key fits. */
+export type MessageKey<On, Receive> = unknown extends On
+  ? string
+  : unknown extends Receive
+    ? 'These actors have no receive handler. Use get(key) or sendTo(key).'
+    : string;
 
 /** The arguments of a call: the handler's input, if it takes one, and the options. */
 export type CallArguments<Handler, Options> = Handler extends (self: never, ...input: infer Input) => unknown

@@ -172,11 +172,7 @@ export class Attempt implements RunningJob {
       this.#cancelReport?.();
     }
     if (this.#postponedMs !== undefined) return;
-    const json = result === undefined ? undefined : unrecoverably(() => toJson('the result', result, this.#reporter));
-    const bytes = Buffer.byteLength(json ?? '');
-    if (bytes > RESULT_BYTES_MAX)
-      throw new UnrecoverableError(`the result has ${bytes} bytes of JSON; the limit is ${RESULT_BYTES_MAX}`);
-    this.#result = json;
+    this.#result = resultJsonOf(result, this.#reporter);
     this.#outcome = { result };
   }
 
@@ -290,4 +286,12 @@ function unrecoverably<T>(work: () => T): T {
   } catch (cause) {
     throw new UnrecoverableError(thrownMessage(cause), { cause });
   }
+}
+
+/** @throws UnrecoverableError if the result cannot be stored. */
+export function resultJsonOf(result: unknown, reporter?: Reporter): string | undefined {
+  const json = result === undefined ? undefined : unrecoverably(() => toJson('the result', result, reporter));
+  const bytes = Buffer.byteLength(json ?? '');
+  if (bytes <= RESULT_BYTES_MAX) return json;
+  throw new UnrecoverableError(`the result has ${bytes} bytes of JSON; the limit is ${RESULT_BYTES_MAX}`);
 }

@@ -452,7 +452,7 @@ export class Activation {
       return;
     }
     tools.api.count('consume_failures');
-    const handler = alarmNameOf(tools, message) === undefined ? 'receive' : 'alarm';
+    const handler = alarmNameOf(tools, message) !== undefined ? 'alarm' : tools.behavior.on ? 'a handler' : 'receive';
     tools.failures.report(handler, thrown, `for the key ${quoteShort(this.key)}`);
     const count = this.#attemptOf(message);
     const isOver = count >= attemptsMax || isFinal;

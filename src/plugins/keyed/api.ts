@@ -32,6 +32,11 @@ export type HandlersFor<On, Job> = keyof {
   [Name in keyof On as On[Name] extends (self: never, answer: JobAnswer<JobResult<Job>>) => unknown ? Name : never]: 1;
 };
 
+/** The result of `self.actors`. Without a type argument, only the names of the actor's own handlers are checked. */
+export interface ActorsToSendTo<Plugin extends ActorTypes> {
+  sendTo(key: string): ActorCalls<Plugin['~actors']['on'], Pick<OutgoingMessage, 'headers'>, void>;
+}
+
 /** The actor of one key. All that a handler does through it is committed together, or not at all if the handler throws. */
 export interface KeyedActor<State, Options = Readonly<Record<string, unknown>>, Name extends string = string> {
   readonly key: string;
@@ -59,11 +64,10 @@ export interface KeyedActor<State, Options = Readonly<Record<string, unknown>>, 
    * Sends typed calls to the actors of the plugin with this name, by default the actor's own. It does not wait for them.
    * @example self.actors<typeof stock>('stock').sendTo(item).reserve({ order: self.key });
    */
-  actors<Plugin extends ActorTypes = ActorTypes<unknown, UntypedHandlers>>(
-    name?: string,
-  ): {
-    sendTo(key: string): ActorCalls<Plugin['~actors']['on'], Pick<OutgoingMessage, 'headers'>, void>;
-  };
+  actors<
+    Plugin extends ActorTypes = ActorTypes<State, Record<Name, UntypedHandlers[string]>>,
+  >(): ActorsToSendTo<Plugin>;
+  actors<Plugin extends ActorTypes = ActorTypes<unknown, UntypedHandlers>>(name: string): ActorsToSendTo<Plugin>;
   /**
    * A job queue. `add` adds a job exactly once, and returns its id. With the actors' own type as the second type argument,
    * `replyTo` must name a handler that takes the job's result.

@@ -48,6 +48,8 @@ function knownHandlers({ name, behavior: { on } }: KeyedTools): string {
 }
 
 function call(tools: KeyedTools, turn: Turn, name: string, message: ReceivedMessage): unknown {
+  if (turn.awaitsJobFor(name))
+    throw new UnrecoverableError(`${name} awaits the answer of a job, so it takes no calls until that has arrived`);
   const result = handlerOf(tools, name)(turn, inputOf(name, message));
   const isAwaited = (message.header(PROPERTY.replyTo) ?? message.header(REQUEST_ID)) !== undefined;
   const finish = (value: unknown): void => {

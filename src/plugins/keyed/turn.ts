@@ -162,6 +162,10 @@ export class Turn implements Self {
     return { add };
   }
 
+  awaitsJobFor(handler: string): boolean {
+    return this.#record.extra?.alarms?.some(([name]) => awaitedJobOf(name)?.handler === handler) === true;
+  }
+
   /** Stops awaiting a job, and returns the handler for its answer. An answer that is not awaited creates no actor. */
   takeAwaitedJob(id: string): string | undefined {
     const [alarm] = alarmsOf(this.#record).find(([name]) => awaitedJobOf(name)?.id === id) ?? [];

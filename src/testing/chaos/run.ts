@@ -132,8 +132,9 @@ async function runProgram(
       options.signal?.throwIfAborted();
       throw new Error(`${title} ${error.message}`);
     });
-  if (options.apply !== undefined)
-    await prepare('apply', [...CALLBOARD, 'apply', options.apply, '--admin', cluster.node(1).adminUrl]);
+  const apply = (file: string) => prepare('apply', [...CALLBOARD, 'apply', file, '--admin', cluster.node(1).adminUrl]);
+  // A cluster that has just started on a busy machine may drop the request, and a repeat makes the remaining changes.
+  if (options.apply !== undefined) await apply(options.apply).catch(() => apply(options.apply as string));
   if (options.setup !== undefined) await prepare('the setup command', options.setup);
   const mqttTopic = cluster.node(1).settings['mqtt.topic'] ?? 'mqtt';
   await createTopics(client, options, mqttTopic);

@@ -126,6 +126,17 @@ test('each awaited job has one answer: its result, its failure or its timeout', 
   );
 });
 
+test('a caller cannot stand in for an awaited answer, and a result that is too large fails its job', async (t) => {
+  await using plugin = await testPlugin(actors);
+  await plugin.get('k').add(AWAITED);
+  const forged = { id: 'x', state: 'completed', result: 1 } as const;
+  await t.throwsAsync(plugin.get('k').done(forged), { message: /done awaits the answer of a job/ });
+  await plugin.work('work', { job: () => 'x'.repeat(100_000) });
+  t.like(plugin.actor('k').state, [
+    { state: 'failed', error: 'the result has 100002 bytes of JSON; the limit is 65536' },
+  ]);
+});
+
 test('an outcome that no actor awaits runs no handler and creates no actor', async (t) => {
   await using plugin = await testPlugin(actors);
   await plugin.get('deleted').add(AWAITED);

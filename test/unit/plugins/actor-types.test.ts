@@ -33,6 +33,9 @@ const orders = defineActors({
       self.actors<typeof orders>().sendTo(self.key).total();
       // @ts-expect-error: the handler does not exist.
       self.actors<typeof orders>().sendTo(self.key).totl();
+      self.actors().sendTo(self.key).total();
+      // @ts-expect-error: the handler does not exist.
+      self.actors().sendTo(self.key).totl();
       // @ts-expect-error: the input has another type.
       self.actors<typeof stock>('stock').sendTo('pen').reserve(1);
       // @ts-expect-error: the state has no such member.
@@ -66,6 +69,13 @@ const orders = defineActors({
 
 const counter = defineActors<number>({ name: 'counter', initial: () => 0, on: { read: (self) => self.state } });
 
+const mixed = defineActors({
+  name: 'mixed',
+  initial: () => 0,
+  on: { read: (self) => self.state },
+  receive: (message, self) => self.reply(self.state + message.offset),
+});
+
 async function callers(client: Client): Promise<void> {
   const actors = client.actors<typeof orders>('orders');
   const order = actors.get('A-17');
@@ -78,6 +88,12 @@ async function callers(client: Client): Promise<void> {
   (await actors.state('A-17'))?.state satisfies State | undefined;
   (await client.actors<State>('orders').state('A-17'))?.state satisfies State | undefined;
   await client.actors('orders').get('A-17').anything?.(1);
+  await client.actors<typeof mixed>('mixed').send('a', { any: 1 });
+  await client.actors<typeof counter>('counter').ask('a', 1);
+  // @ts-expect-error: the actors have no receive handler.
+  await actors.send('A-17', { typo: 1 });
+  // @ts-expect-error: the actors have no receive handler.
+  await actors.ask('A-17', { typo: 1 });
   // @ts-expect-error: the handler does not exist.
   await order.plase({ total: 1 });
   // @ts-expect-error: the input has another member.
