@@ -1,7 +1,7 @@
 /** What the HTTP APIs share: limits, headers, the origin check and JSON bodies. They have no socket: server.ts passes requests to them. */
 
 import { type FastifyInstance, fastify } from 'fastify';
-import { JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../base/json.ts';
+import { inexactNumberIn, JSON_DEPTH_MAX, nestsTooDeep, parseExact } from '../base/json.ts';
 import { jsonErrorLine } from '../base/json-file.ts';
 import { decodeText } from '../base/text-file.ts';
 import { HTTP_HEADER_BYTES_MAX, MIB } from '../model/limits.ts';
@@ -52,9 +52,11 @@ export function baseApp(core: Core, answerTo: (error: Error) => { status: number
     else
       parseJson(request, text, (error, value) => {
         const line = error && jsonErrorLine(text);
-        if (error) done(invalid('body', `is not valid JSON${line ? ` in line ${line}` : ''}`));
-        else
-          done(null, Reflect.get(request.routeOptions.config, 'exactNumbers') ? parseExact(text.trimStart()) : value);
+        if (error) return done(invalid('body', `is not valid JSON${line ? ` in line ${line}` : ''}`));
+        if (Reflect.get(request.routeOptions.config, 'exactNumbers')) return done(null, parseExact(text.trimStart()));
+        // The APIs of RabbitMQ and of the schema registry accept what their originals accept.
+        const problem = request.routeOptions.url?.startsWith('/api/v1/') && inexactNumberIn(text);
+        done(problem ? invalid('body', problem) : null, value);
       });
   });
   app.setErrorHandler((thrown: Error, request, reply) => {

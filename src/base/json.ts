@@ -66,6 +66,23 @@ function fitsDouble(literal: string): boolean {
   return written.digits === held.digits && written.exponent === held.exponent;
 }
 
+/** The numbers of valid JSON that a double would change. */
+function* inexactNumbers(text: string): Generator<RegExpExecArray> {
+  const token = /"|-?\d[\d.e+-]*/gi;
+  for (let match = token.exec(text); match !== null; match = token.exec(text)) {
+    if (match[0] === '"') token.lastIndex = endOfString(text, match.index);
+    else if (!fitsDouble(match[0])) yield match;
+  }
+}
+
+/** If `JSON.parse` would change a number of this valid JSON, returns the predicate of an error message that says so. */
+export function inexactNumberIn(text: string): string | undefined {
+  const [match] = inexactNumbers(text);
+  return (
+    match && `has the number ${match[0].slice(0, 40)}, which would become ${Number(match[0])}; write it as a string`
+  );
+}
+
 /**
  * Like `JSON.parse`, but a number that a double would change becomes an {@link ExactNumber}.
  * @throws SyntaxError
@@ -73,15 +90,11 @@ function fitsDouble(literal: string): boolean {
 export function parseExact(text: string): unknown {
   const rounded: unknown = JSON.parse(text);
   // Node 20 does not show a reviver the source text. Parse a copy in which those numbers are strings, and compare.
-  const token = /"|-?\d[\d.e+-]*/gi;
   let quoted = '';
   let copied = 0;
-  for (let match = token.exec(text); match !== null; match = token.exec(text)) {
-    if (match[0] === '"') token.lastIndex = endOfString(text, match.index);
-    else if (!fitsDouble(match[0])) {
-      quoted += `${text.slice(copied, match.index)}"${match[0]}"`;
-      copied = token.lastIndex;
-    }
+  for (const { 0: literal, index } of inexactNumbers(text)) {
+    quoted += `${text.slice(copied, index)}"${literal}"`;
+    copied = index + literal.length;
   }
   return copied === 0 ? rounded : withDigits(rounded, JSON.parse(quoted + text.slice(copied)));
 }

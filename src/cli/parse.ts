@@ -4,21 +4,28 @@ import { hideUrlSecrets } from '../base/printable.ts';
 import { parseServer, splitServers } from '../client/network/address.ts';
 import { TOPIC_SETTING_NAMES } from '../model/topics/topic.ts';
 import { readTopicSetting } from '../model/topics/topic-setting-text.ts';
-import { parseQuantity, TIME_UNITS } from '../model/units.ts';
+import { parseWithUnit, TIME_UNITS } from '../model/units.ts';
 import { usage } from './exit.ts';
 
 export const DEFAULT_SERVER = '127.0.0.1:7625';
 export const DEFAULT_ADMIN_PORT = 7680;
 
-/** Parses a duration such as `10s` or `2min` into milliseconds. A bare number means seconds. */
+/** Parses a duration such as `10s` or `2min` into milliseconds. */
 export function parseDuration(text: string): number {
-  const ms = /^\d+$/.test(text) ? Number(text) * 1_000 : parseQuantity(text, TIME_UNITS);
+  const ms = parseWithUnit(text, TIME_UNITS);
   if (ms === undefined || ms <= 0 || ms > MS_MAX)
-    throw usage(`"${text}" is not a valid duration`, 'Give seconds, or a number with a unit: 500ms, 30s, 5min.');
+    throw usage(`"${text}" is not a valid duration`, 'Give a number with its unit, from 1ms to 24d: 500ms, 30s, 5min.');
   return ms;
 }
 /** The longest delay that Node's timers support. */
 const MS_MAX = 2 ** 31 - 1;
+
+/** Unlike a timeout, a delay may be 0 or last for months. */
+export function parseDelay(text: string): number {
+  const ms = parseWithUnit(text, TIME_UNITS);
+  if (ms !== undefined && ms >= 0) return ms;
+  throw usage(`"${text}" is not a valid duration`, 'Give a number with its unit: 500ms, 10s, 30d.');
+}
 
 /** Parses an integer that is at least `least`. `what` names the argument in the error. */
 export function parseCount(text: string, least: number, what: string): number {
@@ -81,13 +88,6 @@ const ESCAPES: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r', 0
 /** Expands backslash escapes for characters that are awkward to type in a shell. Unknown escapes are kept. */
 export function expandEscapes(text: string): string {
   return text.replace(/\\(.)/g, (whole, letter: string) => ESCAPES[letter] ?? whole);
-}
-
-/** A bare number is refused, except 0: a grace of 7 seconds in place of 7 days would end every login. */
-export function parseGrace(text: string): number {
-  const ms = text === '0' ? 0 : /[a-z]$/i.test(text) ? parseQuantity(text, TIME_UNITS) : undefined;
-  if (ms === undefined || ms < 0) throw usage(`--grace must be a time such as 30min or 7d, or 0; it is "${text}"`);
-  return ms;
 }
 
 /** A list is whole unless the user gives a limit. */

@@ -56,6 +56,13 @@ export function parseQuantity(given: unknown, units: Units): number | undefined 
   return text === unsigned ? value : -value;
 }
 
+/** 0 and -1, which stands for no limit, mean the same in every unit. */
+export const lacksUnit = (text: string): boolean => /^-?[\d.]+$/.test(text.trim()) && !/^(0|-1)$/.test(text.trim());
+
+/** Like {@link parseQuantity}, for input whose name does not tell the unit: 7 could mean days as well as milliseconds. */
+export const parseWithUnit = (text: string, units: Units): number | undefined =>
+  lacksUnit(text) ? undefined : parseQuantity(text, units);
+
 /** Returns NaN unless `text` consists entirely of terms with known units. */
 function sumTerms(text: string, units: Units): number {
   let sum = 0;

@@ -38,8 +38,11 @@ export function withQuery(url: string, parameters: object): string {
   return `${url}${url.includes('?') ? '&' : '?'}${new URLSearchParams(given)}`;
 }
 
-/** What the latest dry run has seen. It goes with the same request when the user confirms that, and only once. */
+/** What the latest dry run has seen. It goes with the same request until that succeeds, or is refused for going beyond it. */
 let lastDryRun: { readonly request: string; readonly seen: string } | undefined;
+
+const isConflict = async (response: Response): Promise<boolean> =>
+  (await response.clone().text()).includes('"VERSION_CONFLICT"');
 
 let isFinal = false;
 
@@ -62,7 +65,6 @@ export async function request<T>(
   const isDryRun = /[?&]dryRun=true/.test(url) || Object(body).dryRun === true;
   const identity = JSON.stringify([method, url.replace(/[?&]dryRun=true/, ''), { ...Object(body), dryRun: undefined }]);
   const seen = !isDryRun && lastDryRun?.request === identity && lastDryRun.seen;
-  if (seen) lastDryRun = undefined;
   const response = await fetch(url.startsWith('/registry/') ? `.${url}` : `api/v1${url}`, {
     method,
     signal,
@@ -81,6 +83,7 @@ export async function request<T>(
   if (marks !== null) lastDryRun = { request: identity, seen: marks };
   const undo = response.headers.get('callboard-undo');
   if (undo !== null) changes.dispatchEvent(new CustomEvent('undoable', { detail: undo }));
+  if (seen && (response.ok || (await isConflict(response)))) lastDryRun = undefined;
   if (response.ok) return response.status === 204 ? (undefined as T) : response.json();
   if (response.status === 401 && token !== null && token === sessionStorage.getItem('token')) {
     sessionStorage.removeItem('token');

@@ -1,5 +1,5 @@
 /** Formats numbers and times. An unknown value is shown as a dash. */
-import { parseQuantity, TIME_UNITS } from '../model/units.ts';
+import { BYTE_UNITS, parseWithUnit, TIME_UNITS, type Units } from '../model/units.ts';
 
 export type Format = (value: number | null | undefined) => string;
 
@@ -24,10 +24,16 @@ export const age = known((at) => duration(Math.max(1, Math.round((Date.now() - a
 export const time = known((at) => new Date(at).toLocaleString('sv'));
 export const plural = (number: number, noun: string): string => `${count(number)} ${noun}${number === 1 ? '' : 's'}`;
 
-export function parseDuration(text = ''): number {
-  const ms = parseQuantity(text, TIME_UNITS);
-  if (ms === undefined) throw new Error(`"${text}" is not a duration such as 30s, 5m or 7d.`);
-  return ms;
-}
+const withUnit =
+  (units: Units, expected: string) =>
+  (text = ''): number => {
+    const value = parseWithUnit(text, units);
+    if (value === undefined || value < -1) throw new Error(`"${text}" is not ${expected}.`);
+    return value;
+  };
+export const parseDuration = withUnit(TIME_UNITS, 'a duration with its unit, such as 30s, 5min or 7d');
+export const parseSize = withUnit(BYTE_UNITS, 'a size with its unit, such as 500B, 64KiB or 20GiB');
+/** A size as a field takes it back. */
+export const sizeText = (shown: string | number): string => String(shown).replace(/^[1-9]\d*$/, '$&B');
 
 export const optionalNumber = (text = ''): number | undefined => (text === '' ? undefined : Number(text));

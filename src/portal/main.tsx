@@ -4,6 +4,7 @@ import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
 import { MANUAL_INDEX } from '../model/manual/manual.ts';
 import { refresh, request, useApi } from './api.ts';
 import { type Caller, CallerContext } from './caller.ts';
+import { DialogHost } from './components/action.tsx';
 import { Icon } from './components/icon.tsx';
 import { Badge, Empty, Pending, Problem } from './components/layout.tsx';
 import { ManualLink, PageSection } from './components/manual.tsx';
@@ -126,8 +127,10 @@ function App({ refusal }: { refusal?: Error }) {
       <Sidebar caller={caller} current={path} />
       <main tabIndex={-1}>
         <h1 class="stand-in">Callboard</h1>
-        <UndoOffer />
-        <GuardedPage key={`${path}/${segments[0]}`} path={path} segments={segments} />
+        <DialogHost page={[path, ...segments].join('/')}>
+          <UndoOffer />
+          <GuardedPage key={`${path}/${segments[0]}`} path={path} segments={segments} />
+        </DialogHost>
       </main>
     </CallerContext.Provider>
   );

@@ -5,7 +5,7 @@ import { ACTIONS, RESOURCE_TYPES, TOPIC_MODES } from '../../model/access/access.
 import { type Api, natural, oneOf } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
 import { DRY_RUN } from '../dry-run.ts';
-import { notFound } from '../errors.ts';
+import { invalid, notFound } from '../errors.ts';
 import { PAGE, page } from '../lists.ts';
 
 const access = 'delegated';
@@ -92,6 +92,7 @@ export function accessRoutes(api: Api): void {
       body: { ...BAN, until: Type.Optional(natural('Unix ms; by default forever.')) },
     },
     async ({ session, body }) => {
+      if ((body.until ?? Infinity) <= Date.now()) throw invalid('until', 'must be in the future; DELETE lifts a ban');
       await session.call({ call: 'alterBan', ban: body });
     },
   );

@@ -13,7 +13,11 @@ import type { Session } from '../session.ts';
 
 /** Not in the path, where an id such as `..` would not arrive. */
 const ID = {
-  id: Type.String({ minLength: 1, maxLength: JOB_ID_CHARS_MAX, description: "From a list, or a job's id." }),
+  id: Type.String({
+    minLength: 1,
+    maxLength: JOB_ID_CHARS_MAX,
+    description: "From a list, a job's id, or the topic:partition:offset of one finished job.",
+  }),
 };
 const JOB_NAME = Type.Optional(Type.String({ description: 'Only the jobs of this name.' }));
 const LIST = {
@@ -30,10 +34,8 @@ const CLEAN = {
   ),
   ...DRY_RUN,
 };
-const ENDINGS = [
-  ['cancel', 'Cancel an unfinished message', 'an unfinished message can be cancelled'],
-  ['remove', 'Remove a message without a record', 'one that is not running can be removed'],
-] as const;
+const END = { ...ID, ...DRY_RUN };
+const keepFinished = Type.Optional(Type.Boolean({ description: 'Leaves the finished jobs that have had this id.' }));
 
 const entryJson = ({ message, ...entry }: QueueEntry) => ({ ...entry, ...messageJson(message) });
 export type QueueEntryJson = ReturnType<typeof entryJson>;
@@ -100,18 +102,31 @@ export function queueMessageRoutes(api: Api): void {
     { summary: 'Make a delayed, retrying or failed message ready now', access, body: ID },
     async ({ session, params: { name }, body: { id } }) => {
       if (!(await (await messagesOf(session)).retry(name, id)))
-        throw await wrongState(session, name, id, 'a delayed, retrying or failed one can be retried');
+        throw await wrongState(
+          session,
+          name,
+          id,
+          'a delayed, retrying or failed one can be retried, and a failed job only while its id is not in use',
+        );
     },
   );
 
-  for (const [change, summary, rule] of ENDINGS)
-    api.post(
-      `/queues/:name/message/${change}`,
-      { summary, access, body: { ...ID, ...DRY_RUN }, respondsToDryRun: true },
-      async ({ session, params: { name }, body: { id }, run }) => {
-        if (!(await (await messagesOf(session))[change](name, id, run.options)))
-          throw await wrongState(session, name, id, rule);
-        return run.report();
-      },
-    );
+  api.post(
+    '/queues/:name/message/cancel',
+    { summary: 'Cancel an unfinished message', access, body: END, respondsToDryRun: true },
+    async ({ session, params: { name }, body: { id }, run }) => {
+      if (await (await messagesOf(session)).cancel(name, id, run.options)) return run.report();
+      throw await wrongState(session, name, id, 'an unfinished message can be cancelled');
+    },
+  );
+
+  api.post(
+    '/queues/:name/message/remove',
+    { summary: 'Remove a message without a record', access, body: { ...END, keepFinished }, respondsToDryRun: true },
+    async ({ session, params: { name }, body: { id, keepFinished }, run }) => {
+      if (await (await messagesOf(session)).remove(name, id, { ...run.options, keepFinished })) return run.report();
+      const rule = `one that is not running${keepFinished ? ' or finished' : ''} can be removed`;
+      throw await wrongState(session, name, id, rule);
+    },
+  );
 }

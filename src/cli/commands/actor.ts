@@ -1,6 +1,6 @@
 /** `callboard actor`: lists, shows, asks and changes the keyed actors of a plugin. */
 import type { Command } from 'commander';
-import { tryParseJson } from '../../base/json.ts';
+import { inexactNumberIn, tryParseJson } from '../../base/json.ts';
 import type { ActorUpdate } from '../../client/actors/actors.ts';
 import { changeOf } from '../../client/actors/actors.ts';
 import {
@@ -23,7 +23,7 @@ import { type CommandContext, command, globalsOf, print, printResult, subcommand
 import { confirm } from '../confirm.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
-import { parseCount, parseDuration, parseLimit } from '../parse.ts';
+import { parseCount, parseDelay, parseLimit } from '../parse.ts';
 import { parseTime } from '../position.ts';
 import { readLimitedText } from '../read-limited.ts';
 
@@ -163,13 +163,15 @@ async function readState({ console }: CommandContext, file: string): Promise<str
 function parseJson(text: string, what: string): unknown {
   const value = tryParseJson(text);
   if (value === undefined) throw usage(`${what} is not valid JSON`, `Text needs its own quotes, as in '"paid"'.`);
+  const problem = inexactNumberIn(text);
+  if (problem !== undefined) throw usage(`${what} ${problem}`);
   return value;
 }
 
 function parseAlarm(text: string): number | null {
   if (text === 'none') return null;
   if (text === 'now') return Date.now();
-  const at = /^[\d.]+[a-z]+$/.test(text) ? Date.now() + Math.round(parseDuration(text)) : parseTime(text);
+  const at = /^[\d.]+[a-z]+$/.test(text) ? Date.now() + parseDelay(text) : parseTime(text);
   if (at > 0) return at;
   throw usage(`--alarm must be a delay such as 5min, a time such as 2027-03-01T08:00Z, now or none; it is "${text}"`);
 }

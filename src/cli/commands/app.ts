@@ -17,7 +17,7 @@ import { QUOTAS_MAX } from '../../model/budgets/quota.ts';
 import { impactUnknown } from '../../model/operations/dependents.ts';
 import { type Impact, NO_IMPACT } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
-import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
+import { BYTE_UNITS, parseQuantity, parseWithUnit } from '../../model/units.ts';
 import { callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, printResult } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
@@ -25,7 +25,7 @@ import { indented } from '../dependents.ts';
 import { usage } from '../exit.ts';
 import { printOutcome, withDryRun } from '../impact.ts';
 import { table } from '../output.ts';
-import { parseGrace } from '../parse.ts';
+import { parseDelay } from '../parse.ts';
 
 const LIMIT_HELP: Readonly<Record<keyof AppLimits, string>> = {
   partitionsMax: 'most partitions in its topics',
@@ -69,10 +69,12 @@ function withLimits(target: Command, showsDefaults: boolean): Command {
 function limitsOf(self: Command): Partial<AppLimits> {
   const flags = self.opts<Record<string, string | undefined>>();
   const entries = APP_LIMITS.filter((limit) => flags[limit] !== undefined).map((limit) => {
-    const value = flags[limit] === 'none' ? null : parseQuantity(flags[limit], countsBytes(limit) ? BYTE_UNITS : {});
+    const text = flags[limit] as string;
+    const parse = limit.endsWith('Rate') ? parseWithUnit : parseQuantity;
+    const value = text === 'none' ? null : parse(text, countsBytes(limit) ? BYTE_UNITS : {});
     if (value === null || (value !== undefined && value > 0)) return [limit, value];
     const expected = countsBytes(limit) ? 'a size such as 500MiB' : 'a whole number from 1';
-    throw usage(`${flagOf(limit)} must be ${expected}, or none; it is "${flags[limit]}"`);
+    throw usage(`${flagOf(limit)} must be ${expected}, or none; it is "${text}"`);
   });
   return Object.fromEntries(entries);
 }
@@ -244,7 +246,7 @@ function alter(context: CommandContext): Command {
         ...limitsOf(self),
         ...teamOf(self),
         ...(newSecrets && { newSecrets }),
-        ...(grace && { graceMs: parseGrace(grace) }),
+        ...(grace && { graceMs: parseDelay(grace) }),
       };
       if (Object.keys(body).length === 0) throw usage('nothing to change', 'Give a limit, --team or --new-secrets.');
       const secrets = await callAdmin<AppSecrets>(self, context, 'PATCH', pathOf(name), body);

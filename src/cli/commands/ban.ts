@@ -5,9 +5,10 @@ import type { Ban } from '../../model/access/access.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { watchStoppedObjects } from '../delegations.ts';
+import { usage } from '../exit.ts';
 import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
-import { parseDuration } from '../parse.ts';
+import { parseDelay } from '../parse.ts';
 
 const targetCommand = (name: string, summary: string): Command =>
   command(name, summary, [`callboard ban ${name} 192.0.2.0/24`, `callboard ban ${name} billing --type user`])
@@ -16,10 +17,12 @@ const targetCommand = (name: string, summary: string): Command =>
 
 function banOf(self: Command): Ban {
   const { type, for: duration } = self.opts<{ type: Ban['type']; for?: string }>();
+  if (duration !== undefined && parseDelay(duration) === 0)
+    throw usage('--for must be longer than 0', 'Use "callboard ban remove" to lift a ban.');
   return {
     type,
     name: self.args[0] ?? '',
-    ...(duration === undefined ? {} : { until: Date.now() + parseDuration(duration) }),
+    ...(duration === undefined ? {} : { until: Date.now() + parseDelay(duration) }),
   };
 }
 

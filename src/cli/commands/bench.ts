@@ -1,7 +1,7 @@
 /** `callboard bench`: measures the throughput and latency of a running node or cluster. */
 import { type Command, Option } from 'commander';
 import { MIB } from '../../model/limits.ts';
-import { BYTE_UNITS, parseQuantity, showBytes } from '../../model/units.ts';
+import { BYTE_UNITS, parseWithUnit, showBytes } from '../../model/units.ts';
 import { DUE_TIME_BYTES, Load, type Workload } from '../bench/load.ts';
 import { type Report, reportText } from '../bench/report.ts';
 import { withTemporaryTopic } from '../bench/temporary-topic.ts';
@@ -30,7 +30,7 @@ interface BenchOptions extends TopicOptions, Pick<Workload, 'acks' | 'consume'> 
 export function benchCommand(context: CommandContext): Command {
   const self = command('bench', 'Measure throughput and latency on a temporary topic.', [
     'callboard bench',
-    'callboard bench --rate 10000 --size 100 --duration 1min',
+    'callboard bench --rate 10000 --size 100B --duration 1min',
     'callboard bench --partitions 12 --replicas 3 --set durability=interval --json',
   ])
     .option('--size <bytes>', 'size of each message', '1KiB')
@@ -49,11 +49,11 @@ export function benchCommand(context: CommandContext): Command {
 
 function workloadOf(options: BenchOptions): Workload {
   const { size, rate, duration, warmup, inFlight, lingerMs, acks, consume, timeout } = options;
-  const sizeBytes = parseQuantity(size, BYTE_UNITS);
+  const sizeBytes = parseWithUnit(size, BYTE_UNITS);
   if (sizeBytes === undefined || sizeBytes < DUE_TIME_BYTES || sizeBytes > SIZE_BYTES_MAX)
     throw usage(
       `"${size}" is not a valid message size`,
-      `Give ${DUE_TIME_BYTES} bytes to ${showBytes(SIZE_BYTES_MAX)}.`,
+      `Give a size with its unit, from ${DUE_TIME_BYTES}B to ${showBytes(SIZE_BYTES_MAX)}.`,
     );
   const inFlightByDefault = rate === undefined ? IN_FLIGHT : IN_FLIGHT_AT_RATE;
   return {

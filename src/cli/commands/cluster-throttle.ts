@@ -1,7 +1,7 @@
 /** `callboard cluster throttle`: shows and sets the rate at which partitions move. */
 import type { Command } from 'commander';
 import type { MoveThrottle } from '../../model/metadata/throttles.ts';
-import { BYTE_UNITS, parseQuantity, showBytes } from '../../model/units.ts';
+import { BYTE_UNITS, parseWithUnit, showBytes } from '../../model/units.ts';
 import { clientAction } from '../client-action.ts';
 import { type CommandContext, command } from '../command.ts';
 import { usage } from '../exit.ts';
@@ -14,7 +14,7 @@ export function throttleCommand(context: CommandContext): Command {
     'callboard cluster throttle 10MiB --node 4',
     'callboard cluster throttle off',
   ])
-    .argument('[rate]', 'bytes per second; 0 pauses the copies, and "off" removes the limit')
+    .argument('[rate]', 'a size per second, such as 50MiB; 0 pauses the copies, and "off" removes the limit')
     .option('--node <id>', 'change only this node; without it, the rate replaces those of all nodes');
   return clientAction(context, self, (text: string | undefined, options: { node?: string }) => {
     const only = options.node === undefined ? undefined : parseCount(options.node, 1, 'node id');
@@ -35,9 +35,12 @@ export function throttleCommand(context: CommandContext): Command {
 
 function parseRate(text: string): number | null {
   if (text.toLowerCase() === 'off') return null;
-  const rate = parseQuantity(text.replace(/\/s$/i, ''), BYTE_UNITS);
+  const rate = parseWithUnit(text.replace(/\/s$/i, ''), BYTE_UNITS);
   if (rate === undefined || rate < 0)
-    throw usage(`"${text}" is not a valid rate`, 'Give bytes per second, such as 500KiB or 50MB, or "off".');
+    throw usage(
+      `"${text}" is not a valid rate`,
+      'Give a size per second with its unit, such as 500KiB or 50MB, or "off".',
+    );
   return rate;
 }
 

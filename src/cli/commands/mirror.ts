@@ -11,7 +11,7 @@ import { MIRROR_MECHANISMS, type MirrorSpec, parseMirrorOptions } from '../../mo
 import { impactUnknown } from '../../model/operations/dependents.ts';
 import { NO_IMPACT } from '../../model/operations/impact.ts';
 import { impactLines } from '../../model/operations/impact-text.ts';
-import { BYTE_UNITS, parseQuantity } from '../../model/units.ts';
+import { BYTE_UNITS, parseWithUnit } from '../../model/units.ts';
 import { CONNECT_MS_MAX, withClient, withTimeout } from '../client.ts';
 import { type CommandContext, command, printResult, subcommand } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
@@ -249,9 +249,9 @@ function specOf(self: Command, { console: { environment } }: CommandContext): un
       throw usage(`a login needs --${prefix}-user, and --${prefix}-password-file or ${variable}`);
     return user && { user, password };
   };
-  const bytesPerSecond = rate && parseQuantity(rate.replace(/\/s$/, ''), BYTE_UNITS);
+  const bytesPerSecond = rate && parseWithUnit(rate.replace(/\/s$/, ''), BYTE_UNITS);
   if (rate !== undefined && typeof bytesPerSecond !== 'number')
-    throw usage(`--rate is "${rate}"; expected bytes per second, such as 50MB`);
+    throw usage(`--rate is "${rate}"; expected a size per second with its unit, such as 50MB`);
   if (given.schemasUser && !given.schemas) throw usage('--schemas-user needs --schemas');
   const files = {
     ca: readPem(given.sourceCa),

@@ -16,10 +16,10 @@ import { CommandError, EXIT, usage } from '../exit.ts';
 import { type InputOptions, lineParser } from '../input.ts';
 import { type Line, linesOf } from '../lines.ts';
 import { Progress } from '../output.ts';
-import { parseCount, parseDuration } from '../parse.ts';
+import { parseCount, parseDelay, parseDuration } from '../parse.ts';
 import { type Input, Publisher } from '../publisher.ts';
 import { publishDelayed } from '../queues/delayed-publisher.ts';
-import { type DueOptions, parseDelay, parseDue, withDueOptions } from '../queues/options.ts';
+import { type DueOptions, parseDue, withDueOptions } from '../queues/options.ts';
 import { readLimitedStream, TooLargeError } from '../read-limited.ts';
 import { Tally } from '../tally.ts';
 

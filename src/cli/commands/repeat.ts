@@ -8,9 +8,8 @@ import { type CommandContext, collect, command } from '../command.ts';
 import { usage } from '../exit.ts';
 import { type OperationWork, operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
-import { parseCount, parsePair } from '../parse.ts';
+import { parseCount, parseDelay, parsePair } from '../parse.ts';
 import { type AdminWork, adminAction, cell } from '../queues/admin-action.ts';
-import { parseDelay } from '../queues/options.ts';
 import { isoTime, showContent } from '../record.ts';
 
 interface SetOptions {

@@ -13,7 +13,7 @@ import { watchStoppedObjects } from '../delegations.ts';
 import { usage } from '../exit.ts';
 import { operationAction } from '../operation-action.ts';
 import { table } from '../output.ts';
-import { parseGrace } from '../parse.ts';
+import { parseDelay } from '../parse.ts';
 
 const LINE_CHARS_MAX = 4_096;
 
@@ -87,7 +87,7 @@ function alter(context: CommandContext): Command {
     .option('--no-admin', 'leave only the rights from ACL rules')
     .option('--grace <time>', 'keep the old secrets valid for this long; alone, 0 ends a rotation');
   return clientAction(context, target, async (name: string, { grace }: { grace?: string }) => {
-    const change = { ...(await accountOf(target, context)), ...(grace && { graceMs: parseGrace(grace) }) };
+    const change = { ...(await accountOf(target, context)), ...(grace && { graceMs: parseDelay(grace) }) };
     if (Object.keys(change).length === 0)
       throw usage('nothing to change', 'Give --password-stdin, --signing-key-stdin, --admin, --no-admin or --grace.');
     return async (client, limits) => {

@@ -7,10 +7,9 @@ import { limitsOf } from '../../client/operation.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
 import type { OperationWork } from '../operation-action.ts';
 import { counted, table } from '../output.ts';
-import { parseLimit } from '../parse.ts';
+import { parseDelay, parseLimit } from '../parse.ts';
 import { isoTime, messageJson, plain } from '../record.ts';
 import { type AdminWork, atLeast, cell } from './admin-action.ts';
-import { parseDelay } from './options.ts';
 
 const ENDINGS = {
   cancel: { done: 'Cancelled', key: 'cancelled', hint: 'Only an unfinished message can be cancelled.' },

@@ -3,9 +3,8 @@ import type { Command } from 'commander';
 import type { DueTime, QueueSettings, QueueSettingsChange } from '../../client/index.ts';
 import { QUEUE_SETTING_NAMES, readQueueSetting } from '../../model/queues/queue-setting-text.ts';
 import { mergeQueueSettings } from '../../model/queues/queue-settings.ts';
-import { parseQuantity, TIME_UNITS } from '../../model/units.ts';
 import { usage } from '../exit.ts';
-import { parsePair } from '../parse.ts';
+import { parseDelay, parsePair } from '../parse.ts';
 import { parseTime } from '../position.ts';
 
 const SEE_SETTINGS = 'See docs/reference/topic-settings.md#queue-settings.';
@@ -28,13 +27,6 @@ export function parseDue({ delay, at }: DueOptions): DueTime | null {
   const time = /^(@\d{1,15}|\d{13,15})$/.test(at) ? Number(at.replace('@', '')) : parseTime(at);
   if (time >= 0) return { at: time };
   throw usage(`"${at}" is not a valid time`, 'Give a time such as 2027-01-01T08:00Z, or milliseconds since 1970.');
-}
-
-/** Unlike a timeout, a delay may be 0 or last for months. A bare number means seconds. */
-export function parseDelay(text: string): number {
-  const ms = parseQuantity(/^\d+$/.test(text) ? `${text}s` : text, TIME_UNITS);
-  if (ms !== undefined && ms >= 0) return ms;
-  throw usage(`"${text}" is not a valid delay`, 'Give seconds, or a number with a unit: 500ms, 10s, 30d.');
 }
 
 function parseSetting(name: string, text: string): unknown {

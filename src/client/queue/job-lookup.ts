@@ -7,6 +7,7 @@ import {
   JOBS_PER_REQUEST_MAX,
   type JobOutcome,
   ownIdOf,
+  parseAddress,
   RESULT_PARTITIONS,
   replaces,
   reportIdOf,
@@ -15,7 +16,7 @@ import {
 } from '../../model/queues/job.ts';
 import { isLimited, keepLimitsOf } from '../../model/queues/kept-jobs.ts';
 import type { Topic } from '../../model/topics/topic.ts';
-import { headerText } from '../../records/properties.ts';
+import { DEAD_LETTER, headerText } from '../../records/properties.ts';
 import {
   type AttemptError,
   type Draft,
@@ -131,6 +132,21 @@ export async function findAllFinished(
       found.push([outcomes, finishedEntry(id, outcomes.topic.name, copy, state)]);
   }
   return found;
+}
+
+/** Several finished jobs may have one id. The address of its record names exactly one of them. */
+export async function findByAddress(view: QueueView, text: string): Promise<[Outcomes, Draft] | undefined> {
+  const address = view.isJobs ? parseAddress(text) : null;
+  if (address === null) return undefined;
+  for (const [topic, partition, state] of await finishedPlaces(view)) {
+    if (topic?.name !== address.topic || partition !== address.partition) continue;
+    const outcomes = await Outcomes.open(view, topic, partition);
+    const [copy] = (await outcomes.read([address.offset, address.offset + 1], 'oldest', 1)).copies;
+    // Other queues may share the dead-letter topic.
+    if (copy && (state !== 'failed' || (headerText(copy.headers, DEAD_LETTER.queue) ?? view.name) === view.name))
+      return [outcomes, finishedEntry(jobIdOf(topic.name, copy), topic.name, copy, state)];
+  }
+  return undefined;
 }
 
 /** The latest job with this id that is still listed as failed. */

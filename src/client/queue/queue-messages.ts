@@ -38,7 +38,15 @@ import {
   type SourcePage,
   sourcesOf,
 } from './entry-sources.ts';
-import { FINAL_STATES, findAllFinished, findFailed, findJobs, jobNameOf, withReports } from './job-lookup.ts';
+import {
+  FINAL_STATES,
+  findAllFinished,
+  findByAddress,
+  findFailed,
+  findJobs,
+  jobNameOf,
+  withReports,
+} from './job-lookup.ts';
 import { addCounts, boundNotes, EXAMINED_MAX, exactly, type MatchCount, NO_MATCHES } from './match-count.ts';
 import { type ListOrder, Outcomes } from './outcomes.ts';
 import { QueueView } from './queue-view.ts';
@@ -236,10 +244,15 @@ export class QueueMessages {
     return Object.fromEntries(await Promise.all(states.map(count))) as MessageCounts;
   }
 
-  /** Resolves with undefined if the queue does not have the message, or no longer. */
+  /**
+   * Resolves with undefined if the queue does not have the message, or no longer. A job's id names the latest job with that id.
+   * Here, in `retry` and in `remove`, the `topic:partition:offset` of a finished job's `message` names that job alone.
+   */
   async get(queue: string, id: string, options: CallOptions = {}): Promise<QueueEntry | undefined> {
     const view = await this.#open('get()', queue, options, id);
-    const draft = (view.isJobs ? (await findJobs(view, [id])).get(id) : undefined) ?? (await read(view, id));
+    const [, finished] = (await findByAddress(view, id)) ?? [];
+    const draft =
+      finished ?? (view.isJobs ? (await findJobs(view, [id])).get(id) : undefined) ?? (await read(view, id));
     return draft && (await withReports(view, [draft]))[0];
   }
 
@@ -259,6 +272,8 @@ export class QueueMessages {
         ...options,
         ids: [`${partition}:${offset}`],
       })) > 0;
+    const [, finished] = (await findByAddress(view, id)) ?? [];
+    if (finished) return finished.state === 'failed' && redrive(finished.message.partition, finished.message.offset);
     if (view.isJobs) {
       if ((await view.call({ call: 'changeMessage', queue: { name: queue }, action: 'retry', id })).changed)
         return true;
@@ -293,18 +308,29 @@ export class QueueMessages {
 
   /**
    * Removes a message that is not running, without a record. In a job queue, it also removes all finished jobs that have
-   * had the id. Resolves with false if there is none, or the latest is running. A delayed message is also kept from the other readers of its topic.
+   * had the id, unless `keepFinished` is set. Resolves with false if there is none, or the latest is running. A delayed message is also kept from the other readers of its topic.
    */
-  remove(queue: string, id: string, options: DestructiveOptions = {}): Promise<boolean> {
-    return this.#end('remove', queue, id, options);
+  remove(
+    queue: string,
+    id: string,
+    options: DestructiveOptions & { readonly keepFinished?: boolean | undefined } = {},
+  ): Promise<boolean> {
+    const { keepFinished, ...rest } = options;
+    return this.#end('remove', queue, id, rest, keepFinished);
   }
 
-  async #end(action: 'cancel' | 'remove', queue: string, id: string, options: DestructiveOptions): Promise<boolean> {
+  async #end(
+    action: 'cancel' | 'remove',
+    queue: string,
+    id: string,
+    options: DestructiveOptions,
+    keepFinished = false,
+  ): Promise<boolean> {
     checkOptions(this.#connection.reporter, `${action}()`, options, DESTRUCTIVE_OPTIONS);
     checkId(id);
     const view = await QueueView.open(this.#connection, this.#topics, queue, options);
     view.operation = new Operation(this.#connection, options, this.#keeps && action === 'remove');
-    const isEnded = await (action === 'cancel' ? cancel : remove)(view, id);
+    const isEnded = await (action === 'cancel' ? cancel(view, id) : remove(view, id, keepFinished));
     const isInScheduler = isEnded && !view.isJobs && parseHandle(id) !== null;
     view.operation.finish((impact) => (isInScheduler ? ofScheduler(queue, 1) : impact));
     return isEnded;
@@ -436,8 +462,10 @@ async function cancel(view: QueueView, id: string): Promise<boolean> {
   return (await view.call({ call: 'changeMessage', ...place, action: 'cancel' })).changed;
 }
 
-async function remove(view: QueueView, id: string): Promise<boolean> {
-  if (!view.isJobs) return changeByPlace(view, id, 'remove');
+async function remove(view: QueueView, id: string, keepFinished: boolean): Promise<boolean> {
+  if (!view.isJobs || keepFinished) return change(view, id, 'remove');
+  const [kept, job] = (await findByAddress(view, id)) ?? [];
+  if (kept && job) return kept.remove(job.message.offset).then(() => true);
   const { changed, remaining } = await view.call({
     call: 'changeMessage',
     queue: { name: view.name },

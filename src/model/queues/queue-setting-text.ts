@@ -2,7 +2,7 @@
 
 import { didYouMean } from '../../base/nearest.ts';
 import { failed, ok, type Result } from '../faults.ts';
-import { BYTE_UNITS, parseQuantity, unitsOf } from '../units.ts';
+import { BYTE_UNITS, lacksUnit, parseQuantity, unitsOf } from '../units.ts';
 import { parseBackoff } from './backoff.ts';
 import { QUEUE_DEFAULTS, type QueueSettings } from './queue.ts';
 
@@ -17,7 +17,7 @@ export function readQueueSetting(name: string, text: string): Result<unknown> {
     );
   if (name === 'backoff') {
     const backoff = parseBackoff(text);
-    if (backoff !== undefined) return ok(backoff);
+    if (backoff !== undefined && !text.split(/\.\.|,/).some(lacksUnit)) return ok(backoff);
     return failed(
       'INVALID_SETTING',
       `"${text}" is not a valid delay; give a backoff such as 5s, 1s..10min or 1s,5s,1min`,

@@ -241,6 +241,8 @@ export function alterBan(policy: Policy, ban: Ban, caller: Principal | undefined
       ? caller !== undefined && isNamed(caller, name)
       : caller?.address === UNKNOWN_ADDRESS || inRange(range, parseAddress(caller?.address ?? ''));
   if (hitsCaller && isActive(ban)) throw invalid(`banning ${name} would lock out the client that asks for it`);
+  if (type === 'user' && range !== null && isActive(ban) && !policy.accounts.has(name))
+    throw invalid(`${name} is an address, and no user has that name; ban it with the type address`);
   const existing = policy.bans;
   if (!isActive(ban) && !existing.some((one) => one.type === type && one.name === name))
     throw invalid(`${type} ${name} is not banned`);

@@ -216,6 +216,11 @@ export class SecurityService {
         await store.write([alterScram(policy, request)]);
         return { call };
       case 'deleteUser':
+        if (await store.isOfApp(request.name))
+          throw new Refusal(
+            'INVALID_REQUEST',
+            `${request.name} is the user of the app ${request.name}; delete the app, or replace its secrets`,
+          );
         await write(deleteUser(policy, request.name));
         return { call };
       case 'acls':

@@ -9,6 +9,7 @@ import {
 import type { System } from '../../../runtime/threads/system.ts';
 import { AUTH_NAMESPACE, Policy, type PolicyOptions } from '../../core/access/policy.ts';
 import type { Allowance } from '../../model/access/access.ts';
+import { APP_DOCUMENTS, type AppRecord, appKey } from '../../model/budgets/app.ts';
 import type { NodeId } from '../../model/ids.ts';
 import type { DocumentWrite } from '../../model/metadata/documents.ts';
 import { Refusal } from '../../model/refusal.ts';
@@ -32,15 +33,7 @@ export class PolicyStore {
   /** Returns a policy that includes every acknowledged change. Waits up to `waitMs` for a new one. */
   async read(waitMs = 0): Promise<Policy> {
     const { policy } = this;
-    const response = await this.#system.ask<MetadataResponse, MetadataRequest>(metadataCacheAddress(this.#node, 0), {
-      type: 'readDocuments',
-      request: 0,
-      namespace: AUTH_NAMESPACE,
-      knownVersion: policy.version,
-      changesOnly: true,
-      waitMs,
-    });
-    if (response.type === 'refused') throw new Refusal(response.fault.code, response.fault.message);
+    const response = await this.#documents(AUTH_NAMESPACE, { knownVersion: policy.version, changesOnly: true, waitMs });
     if (response.type === 'documents' && response.version > this.policy.version) {
       const { version, documents, deleted } = response;
       this.policy = new Policy(this.#options, version, documents, deleted && { policy, deleted });
@@ -54,6 +47,23 @@ export class PolicyStore {
    */
   async readFor(shardVersion: number | undefined): Promise<Policy> {
     return shardVersion === this.policy.version ? this.policy : this.read();
+  }
+
+  /** Whether this is the user of an app that is not being deleted. */
+  async isOfApp(user: string): Promise<boolean> {
+    const response = await this.#documents(APP_DOCUMENTS);
+    const app = response.type === 'documents' ? response.documents.find(({ key }) => key === appKey(user)) : undefined;
+    return app !== undefined && (JSON.parse(app.json) as AppRecord).state !== 'deleting';
+  }
+
+  async #documents(namespace: string, since?: { knownVersion: number; changesOnly: true; waitMs: number }) {
+    const request = { type: 'readDocuments', request: 0, namespace, ...since } as const;
+    const response = await this.#system.ask<MetadataResponse, MetadataRequest>(
+      metadataCacheAddress(this.#node, 0),
+      request,
+    );
+    if (response.type === 'refused') throw new Refusal(response.fault.code, response.fault.message);
+    return response;
   }
 
   async write(writes: readonly DocumentWrite[], allowance?: Allowance): Promise<void> {

@@ -1,29 +1,17 @@
 /** A button that opens a dialog to collect input, preview the effect and confirm a change. */
-import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { createContext } from 'preact';
+import { useContext, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { RequestError, refresh, withoutUndo } from '../api.ts';
+import { type Field, Input, lookUp, optionsOf, understand, type Values } from './field.tsx';
 import { ImpactPreview, type Previewed } from './impact.tsx';
 import { type Content, Problem } from './layout.tsx';
 
-export type Values = Readonly<Record<string, string>>;
-
-export interface Field {
-  name: string;
-  label: string;
-  type?: 'number' | 'password' | 'datetime-local' | 'multiline';
-  /** Values, or labels by value. */
-  options?: readonly string[] | Values;
-  initial?: string | number;
-  optional?: boolean;
-  help?: string;
-  when?: (values: Values) => boolean;
-}
+export { type Field, Input, Select, type Values } from './field.tsx';
 
 interface ActionProps {
   label: string;
   title?: string;
   kind?: 'primary' | 'danger';
-  /** Hides the button, and leaves an open dialog open. */
-  hidden?: boolean;
   fields?: readonly Field[];
   /** A name that must be typed before the action is allowed. */
   confirm?: string;
@@ -38,55 +26,6 @@ interface ActionProps {
   /** Shows the result in the dialog, which stays open until the user closes it. */
   outcome?: (result: unknown) => Content;
   children?: Content;
-}
-
-const optionsOf = (options: Field['options'] = []): [string, string][] =>
-  Array.isArray(options) ? options.map((value) => [value, value]) : Object.entries(options);
-
-export function Select({
-  options,
-  onChange,
-  ...rest
-}: {
-  options: Field['options'];
-  value: string;
-  onChange: (value: string) => void;
-  id?: string;
-  'aria-label'?: string;
-}) {
-  return (
-    <select {...rest} onChange={(event) => onChange(event.currentTarget.value)}>
-      {optionsOf(options).map(([value, label]) => (
-        <option key={value} value={value}>
-          {label}
-        </option>
-      ))}
-    </select>
-  );
-}
-
-export function Input({ field, value, onChange }: { field: Field; value: string; onChange: (value: string) => void }) {
-  const id = useId();
-  const { label, type, options, optional, help } = field;
-  const common = {
-    id,
-    value,
-    required: !optional,
-    spellcheck: false,
-    onInput: (event: Event) => onChange((event.target as HTMLInputElement).value),
-  };
-  return (
-    <div class="field">
-      <label for={id}>
-        {label}
-        {optional && <span class="muted"> (optional)</span>}
-      </label>
-      {options && <Select id={id} options={options} value={value} onChange={onChange} />}
-      {!options &&
-        (type === 'multiline' ? <textarea {...common} /> : <input type={type as 'text'} step="any" {...common} />)}
-      {help && <small>{help}</small>}
-    </div>
-  );
 }
 
 function toast(text: string): void {
@@ -122,15 +61,27 @@ function Dialog({
   const [shown, setShown] = useState<Content>();
   const [{ busy, error }, setStatus] = useState<{ busy?: boolean; error?: Error }>({});
   useLayoutEffect(() => dialog.current?.showModal(), []);
+  const [newNames, setNewNames] = useState<{ values: Values; notices: string[] }>();
+  const visible = fields.filter(({ when }) => when?.(values) ?? true);
+  const isUnderstood = visible.every((field) => !understand(field, values[field.name]).problem);
+  const hasWarned = newNames?.values === values;
   const needsPreview = preview !== undefined && previewed?.values !== values;
   const lacksUndo = error instanceof RequestError && error.code === 'UNDO_UNAVAILABLE';
 
+  // The `close` event comes later, and by then the user may have opened the next dialog.
+  function close(): void {
+    dialog.current?.close();
+    onClose();
+  }
   async function submit(): Promise<void> {
     if (needsPreview) return setPreviewed({ values, content: await preview(values) });
+    const found = await Promise.all(visible.map((field) => lookUp(field, values[field.name])));
+    const notices = found.flatMap(({ notice }) => notice ?? []);
+    if (notices.length > 0 && !hasWarned) return setNewNames({ values, notices });
     const result = await run(values, opened);
     refresh();
     if (outcome !== undefined) return setShown(outcome(result));
-    dialog.current?.close();
+    close();
     toast(typeof result === 'string' ? result : `${title}: done`);
   }
   function onSubmit(event: Event): void {
@@ -149,7 +100,7 @@ function Dialog({
           <h2>{title}</h2>
           {shown}
           <div class="row end">
-            <button type="button" class="primary" onClick={() => dialog.current?.close()}>
+            <button type="button" class="primary" onClick={close}>
               Close
             </button>
           </div>
@@ -161,24 +112,29 @@ function Dialog({
       <form class="stack" onSubmit={onSubmit}>
         <h2>{title}</h2>
         {children && <p class="muted">{children}</p>}
-        {fields
-          .filter(({ when }) => when?.(values) ?? true)
-          .map((field) => (
-            <Input
-              key={field.name}
-              field={field}
-              value={values[field.name] ?? ''}
-              onChange={(value) => setValues((before) => ({ ...before, [field.name]: value }))}
-            />
-          ))}
-        {dryRun && !error && <ImpactPreview values={values} load={(current) => dryRun(current, opened)} />}
+        {visible.map((field) => (
+          <Input
+            key={field.name}
+            field={field}
+            value={values[field.name] ?? ''}
+            onChange={(value) => setValues((before) => ({ ...before, [field.name]: value }))}
+          />
+        ))}
+        {dryRun && !error && isUnderstood && (
+          <ImpactPreview values={values} load={(current) => dryRun(current, opened)} />
+        )}
         {confirm && (
           <Input field={{ name: 'confirm', label: `Type ${confirm} to confirm` }} value={typed} onChange={setTyped} />
         )}
         {previewed && !needsPreview && <div class="card">{previewed.content}</div>}
+        {hasWarned && (
+          <p class="notice warn" role="status">
+            {newNames.notices.join(' ')} Correct it, or confirm again to use it.
+          </p>
+        )}
         <Problem error={error} />
         <div class="row end">
-          <button type="button" onClick={() => dialog.current?.close()}>
+          <button type="button" onClick={close}>
             Cancel
           </button>
           <button
@@ -187,6 +143,7 @@ function Dialog({
             disabled={busy || typed !== (confirm ?? '')}
           >
             {needsPreview ? 'Preview' : label.replace(/^Edit$/, 'Save')}
+            {hasWarned && ' anyway'}
             {lacksUndo && ' without undo'}
           </button>
         </div>
@@ -195,16 +152,28 @@ function Dialog({
   );
 }
 
-export function Action(props: ActionProps) {
-  const [open, setOpen] = useState(false);
+const OpenDialog = createContext<(props: ActionProps) => void>(() => {});
+
+/**
+ * Holds the open dialog, with the props that its button had when it was clicked. A refresh of the page can therefore neither
+ * close the dialog nor change its action or object. It closes when the user leaves the page.
+ */
+export function DialogHost({ page, children }: { page: string; children: Content }) {
+  const [open, setOpen] = useState<ActionProps>();
+  useLayoutEffect(() => setOpen(undefined), [page]);
   return (
-    <>
-      {!props.hidden && (
-        <button type="button" class={props.kind} onClick={() => setOpen(true)}>
-          {props.label}
-        </button>
-      )}
-      {open && <Dialog {...props} onClose={() => setOpen(false)} />}
-    </>
+    <OpenDialog.Provider value={setOpen}>
+      {children}
+      {open && <Dialog key={open} {...open} onClose={() => setOpen((now) => (now === open ? undefined : now))} />}
+    </OpenDialog.Provider>
+  );
+}
+
+export function Action(props: ActionProps) {
+  const open = useContext(OpenDialog);
+  return (
+    <button type="button" class={props.kind} aria-haspopup="dialog" onClick={() => open({ ...props })}>
+      {props.label}
+    </button>
   );
 }

@@ -130,12 +130,7 @@ function failureText({ at, error, alarm }: ActorFailure): string {
 /** The change names the state that the dialog opened with, so that it cannot overwrite a newer one. */
 function updateOf({ state = '' }: Values, opened: Values): object {
   const version = Number(opened.version);
-  const ifState = JSON.parse(opened.state as string);
-  try {
-    return { state: JSON.parse(state), ifState, ...(version > 0 && { version }) };
-  } catch {
-    throw new Error('The state is not valid JSON.');
-  }
+  return { state: JSON.parse(state), ifState: JSON.parse(opened.state as string), ...(version > 0 && { version }) };
 }
 
 function Actor({ plugin, name, onChange }: { plugin: string; name: string; onChange: () => void }) {
@@ -165,7 +160,7 @@ function Actor({ plugin, name, onChange }: { plugin: string; name: string; onCha
           label="Edit"
           title="Edit the state"
           fields={[
-            { name: 'state', label: 'State as JSON', type: 'multiline', initial: json },
+            { name: 'state', label: 'State as JSON', type: 'json', initial: json },
             { name: 'version', label: 'Version', initial: version, when: () => false },
           ]}
           run={(values, opened) => request('PATCH', url, updateOf(values, opened)).then(onChange)}

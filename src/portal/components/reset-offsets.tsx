@@ -38,7 +38,7 @@ const TARGET: readonly Field[] = [
     label: 'Reset to',
     options: { begin: 'The beginning', end: 'The end', timestamp: 'A time', offset: 'An offset' },
   },
-  { name: 'time', label: 'Time', type: 'datetime-local', when: ({ to }) => to === 'timestamp' },
+  { name: 'time', label: 'Time', type: 'time', when: ({ to }) => to === 'timestamp' },
   { name: 'offset', label: 'Offset', type: 'number', when: ({ to }) => to === 'offset' },
 ];
 const PARTITION: Field = { name: 'partition', label: 'Only this partition', type: 'number', optional: true };

@@ -2,9 +2,10 @@
 
 import { parseBackoff, showBackoff } from '../../model/queues/backoff.ts';
 import type { Backoff } from '../../model/queues/queue.ts';
-import { parseQuantity, showQuantity, unitsHelp, unitsOf } from '../../model/units.ts';
+import { lacksUnit, showQuantity, TIME_UNITS, unitsOf } from '../../model/units.ts';
 import { editSeen, request } from '../api.ts';
-import { Action, type Values } from './action.tsx';
+import { parseDuration, parseSize, sizeText } from '../format.ts';
+import { Action, type Field, type Values } from './action.tsx';
 import type { Previewed } from './impact.tsx';
 import { Badge, Card } from './layout.tsx';
 import { Table } from './table.tsx';
@@ -14,18 +15,24 @@ const MAY_DELETE = /retention|cleanup|unconsumed|erase|compactionLag|archive|Ttl
 const show = (name: string, value: unknown): string =>
   name === 'backoff' ? showBackoff(value as Backoff) : showQuantity(name, value);
 
-/** The current value gives the type. */
-function parse(name: string, text: string, current: unknown): unknown {
-  if (name === 'backoff') return parseBackoff(text) ?? text;
-  if (typeof current === 'number') return parseQuantity(text, unitsOf(name)) ?? Number(text);
-  return typeof current === 'string' ? text : JSON.parse(text);
+/** The field of a setting. Its name tells whether it is a duration or a size, and these need their unit. */
+export function settingField(name: string, shown: string, allowed?: string): Field {
+  const type =
+    unitsOf(name) === TIME_UNITS ? 'duration' : /Bytes(Max|Min)?$|^bytes|memory$/.test(name) ? 'size' : undefined;
+  // No value reaches that upper limit.
+  const help = allowed
+    ?.replace(` to ${Number.MAX_SAFE_INTEGER}`, '')
+    .replace(/ \((ms|bytes), or like.*?\)|, as a number or like.*/, '');
+  return { name: 'value', label: 'Value', type, initial: type === 'size' ? sizeText(shown) : shown, help };
 }
 
-/** Names the units that the field takes, and leaves out an upper limit that no value reaches. */
-function helpOf(name: string, current: unknown, allowed?: string): string | undefined {
-  const units = typeof current === 'number' ? unitsHelp(unitsOf(name)) : '';
-  if (units === '') return allowed;
-  return (allowed ?? 'a number').replace(` to ${Number.MAX_SAFE_INTEGER}`, '') + units;
+/** The current value gives the type. The broker refuses a text where it needs a number. */
+function parse(name: string, text: string, current: unknown): unknown {
+  if (name === 'backoff') return (!text.split(/\.\.|,/).some(lacksUnit) && parseBackoff(text)) || text;
+  if (typeof current !== 'number') return typeof current === 'string' ? text : JSON.parse(text);
+  const { type } = settingField(name, text);
+  if (type !== undefined) return (type === 'size' ? parseSize : parseDuration)(text);
+  return /^-?[\d.]+$/.test(text.trim()) ? Number(text) : text;
 }
 
 export function SettingsTable({
@@ -57,10 +64,7 @@ export function SettingsTable({
       title={`Edit ${name}`}
       fields={[
         {
-          name: 'value',
-          label: 'Value',
-          initial: show(name, current),
-          help: helpOf(name, current, allowed?.[name]),
+          ...settingField(name, show(name, current), allowed?.[name]),
           optional: typeof current === 'string' && !allowed,
           options: typeof current === 'boolean' ? ['true', 'false'] : undefined,
         },

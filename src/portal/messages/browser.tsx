@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import type { MessageJson } from '../../admin/messages/json.ts';
 import { path, withQuery } from '../api.ts';
-import { Select } from '../components/action.tsx';
+import { Select, TimeInput } from '../components/field.tsx';
 import { Card, Empty, Problem } from '../components/layout.tsx';
 import { type Column, Rows, Search } from '../components/table.tsx';
 import { count, plural, time } from '../format.ts';
@@ -57,7 +57,9 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
   };
   const empty =
     search || filter || at ? (
-      <Empty title="No matching messages" />
+      <Empty title="No matching messages">
+        {filter.includes('"') && "Double quotes name a header. Write text in single quotes, as in $.order = 'O777'."}
+      </Empty>
     ) : (
       <Empty title="No messages yet" command={`callboard pub ${topic} hello`}>
         Choose “Send message”, or use any client.
@@ -81,7 +83,7 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
             }}
           />
           {start === 'offset' && <input type="number" min={0} aria-label="Offset" placeholder="Offset" {...position} />}
-          {start === 'timestamp' && <input type="datetime-local" step={1} aria-label="Time" {...position} />}
+          {start === 'timestamp' && <TimeInput label="Time" value={at} onChange={setAt} />}
           <span class="grow" />
           <button type="button" onClick={() => setReloads(reloads + 1)}>
             Refresh

@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import type { MessageJson } from '../../admin/messages/json.ts';
-import { isJson } from '../../base/json.ts';
+import { isJson, parseExact, stringifyExact } from '../../base/json.ts';
 import { request } from '../api.ts';
 import { Select } from '../components/action.tsx';
 import { Json } from '../components/json.tsx';
@@ -41,7 +41,7 @@ function Excerpt({ text, encoding, length = 300 }: { text: string | null; encodi
 function ValueExcerpt({ value, valueEncoding }: MessageContent) {
   const decoded = useSchemaView(value, valueEncoding);
   if (decoded === undefined) return <Excerpt text={value} encoding={valueEncoding} />;
-  return <Excerpt text={JSON.stringify(JSON.parse(decoded))} />;
+  return <Excerpt text={stringifyExact(parseExact(decoded))} />;
 }
 
 export const VALUE_COLUMN: Column<MessageContent> = ['Value', (message) => <ValueExcerpt {...message} />, 'wide'];

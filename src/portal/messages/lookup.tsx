@@ -2,6 +2,7 @@
 
 import { useState } from 'preact/hooks';
 import { path, withQuery } from '../api.ts';
+import { TimeInput } from '../components/field.tsx';
 import { Card, Empty, Problem } from '../components/layout.tsx';
 import { Rows } from '../components/table.tsx';
 import { count, plural } from '../format.ts';
@@ -63,9 +64,9 @@ export function MessageLookup({ topic, indexed }: { topic: string; indexed: bool
       <form class="toolbar" onSubmit={submit}>
         <input name="key" defaultValue={key} aria-label="Key" placeholder="Key" />
         <input name="messageId" defaultValue={messageId} aria-label="Message id" placeholder="Message id" />
-        <input name="since" defaultValue={since} type="datetime-local" step={1} aria-label="Earliest time" />
+        <TimeInput name="since" value={since} label="Earliest time" />
         to
-        <input name="until" defaultValue={until} type="datetime-local" step={1} aria-label="Latest time" />
+        <TimeInput name="until" value={until} label="Latest time" />
         <button type="submit">Find</button>
       </form>
       {version > 0 || key || messageId || since || until ? (

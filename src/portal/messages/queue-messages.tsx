@@ -4,7 +4,7 @@ import type { QueueEntryJson } from '../../admin/routes/queue-messages.ts';
 import { isJson } from '../../base/json.ts';
 import type { QueueDescription } from '../../client/queue/queue-admin.ts';
 import type { MessageCounts } from '../../client/queue/queue-messages.ts';
-import { JOB } from '../../model/queues/job.ts';
+import { addressOf, JOB } from '../../model/queues/job.ts';
 import { MESSAGE_STATES, type MessageState } from '../../model/queues/queue.ts';
 import { dryRun, path, previewed, type RequestError, request, useApi, withQuery } from '../api.ts';
 import { Action, type Field, Select, type Values } from '../components/action.tsx';
@@ -67,9 +67,14 @@ function Progress({ value }: { value: unknown }) {
   return <code>{JSON.stringify(value)}</code>;
 }
 
+/** Several finished jobs may have one id, so each is named by the address of its record. */
+const handleOf = (entry: Entry): string =>
+  entry.job && entry.finishedAt !== undefined ? addressOf(entry.topic, entry) : entry.id;
+
 function Changes({ queue, entry }: Props & { entry: Entry }) {
   const { id, state, finishedAt } = entry;
-  const change = (action: string) => previewed('POST', `${urlOf(queue)}/message/${action}`, { body: { id } });
+  const change = (action: string, options?: object) =>
+    previewed('POST', `${urlOf(queue)}/message/${action}`, { body: { id: handleOf(entry), ...options } });
   return (
     <>
       {['delayed', 'retrying', 'failed'].includes(state) && (
@@ -78,7 +83,7 @@ function Changes({ queue, entry }: Props & { entry: Entry }) {
         </Action>
       )}
       {state === 'failed' && finishedAt !== undefined && (
-        <ResendDeadLetter of={queue.name} letter={entry} isJob={queue.settings.jobs} />
+        <ResendDeadLetter of={queue.name} letter={entry} ofJobs={queue.settings.jobs} />
       )}
       {finishedAt === undefined && (
         <Action label={`Cancel ${nounOf(queue)}`} kind="danger" {...change('cancel')}>
@@ -88,8 +93,8 @@ function Changes({ queue, entry }: Props & { entry: Entry }) {
         </Action>
       )}
       {state !== 'running' && (queue.settings.jobs || finishedAt !== undefined) && (
-        <Action label="Remove" kind="danger" {...change('remove')}>
-          <code>{id}</code> is removed without a record{queue.settings.jobs && ', as are earlier jobs with this id'}.
+        <Action label="Remove" kind="danger" {...change('remove', { keepFinished: finishedAt === undefined })}>
+          <code>{id}</code> is removed without a record.
         </Action>
       )}
     </>
@@ -103,9 +108,9 @@ function columnsOf(queue: QueueDescription, state: MessageState): Column<Entry>[
   const columns: (Column<Entry> | false)[] = [
     [
       'Id',
-      ({ id }) => (
-        <a href={linkTo(queue, state, id)} title={id}>
-          {id}
+      (entry) => (
+        <a href={linkTo(queue, state, handleOf(entry))} title={entry.id}>
+          {entry.id}
         </a>
       ),
       jobs ? 'id' : 'code',

@@ -1,7 +1,6 @@
 /** The dialogs that send a changed copy of a message, a dead letter or a failed job. */
 
 import type { MessageJson } from '../../admin/messages/json.ts';
-import { isJson } from '../../base/json.ts';
 import { JOB } from '../../model/queues/job.ts';
 import { path, request } from '../api.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
@@ -50,7 +49,7 @@ export function SendAgain({ message }: { message: MessageJson }) {
     const headers = copy.headers.filter((header) => header.key !== JOB.token);
     return sendMessage(topic, { key, keyEncoding, value, valueEncoding, headers, partition });
   }
-  const topic = { name: 'topic', label: 'To topic', initial: message.topic };
+  const topic: Field = { name: 'topic', label: 'To topic', among: 'topics', initial: message.topic };
   return (
     <Action label="Send again" title={TITLE} fields={[...fieldsOf(message), topic]} run={send}>
       The copy is a new message, which every consumer of the topic gets. The original stays.
@@ -59,11 +58,10 @@ export function SendAgain({ message }: { message: MessageJson }) {
 }
 
 /** @param of the queue or group. */
-export function ResendDeadLetter({ of, letter, isJob }: { of: string; letter: MessageJson; isJob?: boolean }) {
+export function ResendDeadLetter({ of, letter, ofJobs }: { of: string; letter: MessageJson; ofJobs?: boolean }) {
+  const isJob = ofJobs ?? letter.headers.some(({ key }) => key.startsWith('job.'));
   async function send({ to, ...texts }: Values): Promise<string> {
     const changes = changesOf(letter, texts);
-    if (isJob && changes.valueEncoding === 'utf8' && isJson(letter.value ?? '') && !isJson(changes.value ?? ''))
-      throw new Error('The data must be JSON.');
     const id = `${letter.partition}:${letter.offset}`;
     await request('POST', path`/dead-letters/${of}/resend`, { id, to: to || undefined, ...changes });
     return isJob ? 'The job runs again' : 'The copy is sent, and the dead letter is resolved';
@@ -85,6 +83,7 @@ export function ResendDeadLetter({ of, letter, isJob }: { of: string; letter: Me
 export const TARGET: Field = {
   name: 'to',
   label: 'To topic',
+  among: 'topics',
   optional: true,
   help: "By default only this queue's or group's native consumers receive them.",
 };

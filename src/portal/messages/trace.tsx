@@ -4,7 +4,7 @@ import type { TracePage } from '../../admin/routes/trace.ts';
 import type { TraceState } from '../../model/queues/trace.ts';
 import { delayText, detailsOf, RECIPIENT_KINDS, recipientName, replicaText } from '../../model/queues/trace-text.ts';
 import { path, useApi, withQuery } from '../api.ts';
-import { Badge, Card, Empty, Facts, Pending, type Tone } from '../components/layout.tsx';
+import { Badge, Card, Empty, Facts, Pending, Problem, type Tone } from '../components/layout.tsx';
 import { Table } from '../components/table.tsx';
 import { time } from '../format.ts';
 import { useUrlState } from '../url-state.ts';
@@ -78,6 +78,7 @@ function Traces({ url }: { url: string }) {
   const { items, delayed, more } = data;
   return (
     <>
+      <Problem error={error} />
       {items.map((message) => (
         <MessageTrace key={`${message.partition}:${message.offset}`} message={message} />
       ))}
@@ -123,7 +124,9 @@ export function MessageTracer({ topic }: { topic: string }) {
           </Empty>
         )}
       </Card>
-      {(key || messageId || at) && <Traces url={withQuery(base, { key, messageId, partition, offset })} />}
+      {(key || messageId || at) && (
+        <Traces key={[key, messageId, at].join()} url={withQuery(base, { key, messageId, partition, offset })} />
+      )}
     </>
   );
 }

@@ -6,6 +6,7 @@ import type { UserDescription } from '../../requests/calls/access.ts';
 import { path, previewed, request, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
+import { addBan, LASTING } from '../components/ban.ts';
 import { Badge, Empty, Links, Page, Tabs } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
 import { parseDuration, time } from '../format.ts';
@@ -33,6 +34,7 @@ const userActions = ({ name, admin }: UserDescription) => (
         {
           name: 'grace',
           label: 'Grace period',
+          type: 'duration',
           optional: true,
           help: 'How long the old password stays valid, for example 1h. Without one, it ends at once.',
           when: ({ password }) => Boolean(password),
@@ -110,16 +112,24 @@ const Logins = () => (
   </>
 );
 
+const RESOURCE = {
+  name: 'name',
+  label: 'Resource name',
+  initial: '*',
+  help: 'A name, a prefix such as orders.*, or * for all.',
+};
 const RULE: readonly Field[] = [
-  { name: 'user', label: 'User', help: '* stands for every user.' },
+  { name: 'user', label: 'User', among: 'users', help: '* stands for every user.' },
   { name: 'effect', label: 'Effect', options: ['allow', 'deny'] },
   { name: 'action', label: 'Action', options: [...ACTIONS, 'all'] },
   { name: 'type', label: 'Resource type', options: RESOURCE_TYPES },
-  { name: 'name', label: 'Resource name', initial: '*', help: 'A name, a prefix such as orders.*, or * for all.' },
+  { ...RESOURCE, among: 'topics', when: ({ type }) => type === 'topic' },
+  { ...RESOURCE, when: ({ type }) => type !== 'topic' },
   { name: 'address', label: 'From address', initial: '*', help: 'An IP address, a CIDR range, or *.' },
 ];
 
-function addRule({ name = '', ...rest }: Values) {
+async function addRule({ name = '', ...rest }: Values) {
+  if (/\*./.test(name)) throw new Error(`"${name}" is not a valid pattern. A * may only be the last character.`);
   const prefix = /.\*$/.test(name);
   return request('POST', '/acls', { ...rest, name: prefix ? name.slice(0, -1) : name, prefix });
 }
@@ -154,8 +164,9 @@ const Rules = () => (
 
 const BAN: readonly Field[] = [
   { name: 'type', label: 'Type', options: ['user', 'address'] },
-  { name: 'name', label: 'User, IP address or CIDR range' },
-  { name: 'lasting', label: 'Duration', optional: true, help: 'For example 1h. Without one, the ban is permanent.' },
+  { name: 'name', label: 'User', among: 'users', when: ({ type }) => type === 'user' },
+  { name: 'name', label: 'IP address or CIDR range', when: ({ type }) => type !== 'user' },
+  LASTING,
 ];
 
 const Bans = () => (
@@ -163,16 +174,7 @@ const Bans = () => (
     url="/bans"
     noun="bans"
     rowKey={({ type, name }) => `${type}/${name}`}
-    tools={
-      <Action
-        label="Add ban"
-        kind="primary"
-        fields={BAN}
-        run={({ lasting, ...ban }) =>
-          request('POST', '/bans', { ...ban, until: lasting ? Date.now() + parseDuration(lasting) : undefined })
-        }
-      />
-    }
+    tools={<Action label="Add ban" kind="primary" fields={BAN} run={addBan} />}
     empty={<Empty title="No bans">A ban keeps out a user or an address, whatever its rights.</Empty>}
     columns={[
       ['Name', ({ name }) => name, 'code', 'name'],

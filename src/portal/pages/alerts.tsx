@@ -94,7 +94,7 @@ function subjectOf({ measure, subject }: ListedAlert) {
 const fieldsOf = (rule?: Rule): Field[] => [
   { name: 'measure', label: 'Measure', options: LABELS, initial: rule?.measure },
   { name: 'above', label: 'Fires above', type: 'number', initial: rule?.above },
-  { name: 'lasting', label: 'For at least', initial: showQuantity('forMs', rule?.forMs ?? 60_000) },
+  { name: 'lasting', label: 'For at least', type: 'duration', initial: showQuantity('forMs', rule?.forMs ?? 60_000) },
   {
     name: 'subject',
     label: 'Applies to',

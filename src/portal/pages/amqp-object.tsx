@@ -79,7 +79,13 @@ const Definition = ({ vhost, of }: { vhost: string; of: AmqpDetails<'queues' | '
 
 const MESSAGE_FIELDS: readonly Field[] = [
   { name: 'payload', label: 'Payload', type: 'multiline', optional: true },
-  { name: 'properties', label: 'Properties', optional: true, help: 'JSON, such as {"headers": {"source": "portal"}}.' },
+  {
+    name: 'properties',
+    label: 'Properties',
+    type: 'json',
+    optional: true,
+    help: 'JSON, such as {"headers": {"source": "portal"}}.',
+  },
 ];
 
 /** @param queue the queue that the default exchange is to reach. */

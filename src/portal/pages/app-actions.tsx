@@ -13,13 +13,12 @@ import {
   GRANTS,
   showLimit,
 } from '../../model/budgets/app.ts';
-import { BYTE_UNITS, NO_UNITS, parseQuantity } from '../../model/units.ts';
 import { createNew, path, previewed, request, useApi, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Field, type Values } from '../components/action.tsx';
 import { Card, Empty, Facts, Links } from '../components/layout.tsx';
 import { PagedTable } from '../components/table.tsx';
-import { bytes, parseDuration, time } from '../format.ts';
+import { bytes, parseDuration, parseSize, sizeText, time } from '../format.ts';
 
 export interface AppRights {
   readonly administers: boolean;
@@ -46,16 +45,17 @@ const useSingleSignOn = (): boolean => useApi<{ enabled: boolean }>('/login/oidc
 const limitField = (limit: keyof AppLimits, value: number | null): Field => ({
   name: limit,
   label: LABELS[limit] ?? limit,
+  type: countsBytes(limit) ? 'size' : 'number',
   optional: true,
-  initial: value === null ? '' : showLimit(limit, value),
+  initial: value === null ? '' : countsBytes(limit) ? sizeText(showLimit(limit, value)) : value,
 });
 
 /** Only those that differ from `opened`, so that the form does not undo what another user has changed meanwhile. */
 function limitsIn(values: Values, opened: Values = {}): Partial<AppLimits> {
   const given = APP_LIMITS.filter((limit) => values[limit] !== opened[limit]).map((limit) => {
     const text = values[limit]?.trim() ?? '';
-    const value = /^(none)?$/i.test(text) ? null : parseQuantity(text, countsBytes(limit) ? BYTE_UNITS : NO_UNITS);
-    if (value === undefined || (value !== null && value < 1))
+    const value = text === '' ? null : countsBytes(limit) ? parseSize(text) : Number(text);
+    if (value !== null && value < 1)
       throw new Error(`"${text}" is not a limit such as ${countsBytes(limit) ? '500MiB or 20GiB' : '50'}.`);
     return [limit, value] as const;
   });
@@ -106,16 +106,12 @@ export const CreateApp = () => (
   </Action>
 );
 
-export const CompleteApp = ({ name, state }: App) => (
-  <Action
-    label="Complete"
-    hidden={state !== 'incomplete'}
-    run={() => request('POST', '/apps', { name })}
-    outcome={secretsOf}
-  >
-    Creates the parts that the app lacks. Its limits stay.
-  </Action>
-);
+export const CompleteApp = ({ name, state }: App) =>
+  state === 'incomplete' && (
+    <Action label="Complete" run={() => request('POST', '/apps', { name })} outcome={secretsOf}>
+      Creates the parts that the app lacks. Its limits stay.
+    </Action>
+  );
 
 export const ChangeLimits = ({ name, limits }: App) => (
   <Action
@@ -123,7 +119,7 @@ export const ChangeLimits = ({ name, limits }: App) => (
     fields={APP_LIMITS.map((limit) => limitField(limit, limits[limit]))}
     run={(values, opened) => request('PATCH', urlOf(name), limitsIn(values, opened))}
   >
-    Sizes take units, as in 500MiB. An empty limit is none.
+    An empty limit is none.
   </Action>
 );
 
@@ -199,7 +195,13 @@ function Secrets({ app: { name, team, previousSecretsUntil: until }, rights }: {
       <Action
         label="Replace secrets"
         fields={[
-          { name: 'grace', label: 'Keep the old secrets valid for', initial: '1d', help: 'With 0, they end at once.' },
+          {
+            name: 'grace',
+            label: 'Keep the old secrets valid for',
+            type: 'duration',
+            initial: '1d',
+            help: 'With 0, they end at once.',
+          },
         ]}
         run={({ grace }) => patch({ newSecrets: true, graceMs: parseDuration(grace) || undefined })}
         outcome={secretsOf}
@@ -233,6 +235,7 @@ export function AppAccess({ app, rights }: { app: App; rights: AppRights }) {
         {
           name: 'topic',
           label: 'Topic',
+          among: 'topics',
           initial: rights.administers ? '' : `${name}.`,
           help: 'A name, or a prefix and *.',
         },

@@ -4,6 +4,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { ArchivedJson, ArchiveJson } from '../../admin/routes/archive.ts';
 import { path, previewed, request, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
+import { TimeInput } from '../components/field.tsx';
 import { Card, Empty, EmptyList, Links, Page, Problem } from '../components/layout.tsx';
 import { type Column, PagedTable, Rows, Search } from '../components/table.tsx';
 import { bytes, count, plural, time } from '../format.ts';
@@ -34,7 +35,7 @@ export const ArchivesPage = () => (
 const restore = ({ topic, partition, offset, timestamp }: ArchivedJson) => (
   <Action
     label="Restore"
-    fields={[{ name: 'into', label: 'Publish to topic', initial: topic }]}
+    fields={[{ name: 'into', label: 'Publish to topic', among: 'topics', initial: topic }]}
     run={({ into }) =>
       request('POST', path`/archives/${topic}/restore`, {
         into,
@@ -104,16 +105,10 @@ function Results({ topic, url }: { topic: string; url: string }) {
 export function ArchivePage({ name }: { name: string }) {
   const [key] = useUrlState('key');
   const [messageId] = useUrlState('messageId');
-  const [times, setTimes] = useState({});
+  const [from, setFrom] = useUrlState('from');
+  const [to, setTo] = useUrlState('to');
+  const times = { from: from && Date.parse(from), to: to && Date.parse(to) + 999 };
   const url = withQuery(path`/archives/${name}/messages`, { key, messageId, ...times });
-  const timeInput = (field: 'from' | 'to') => (
-    <input
-      type="datetime-local"
-      step={1}
-      aria-label={field}
-      onChange={({ currentTarget }) => setTimes({ ...times, [field]: Date.parse(currentTarget.value) || '' })}
-    />
-  );
   const deletion = (
     <Action
       label="Delete archive"
@@ -129,7 +124,8 @@ export function ArchivePage({ name }: { name: string }) {
       <Card>
         <div class="toolbar">
           <Search label="Exact key" name="key" />
-          <Search label="Message id" name="messageId" /> from {timeInput('from')} to {timeInput('to')}
+          <Search label="Message id" name="messageId" /> from <TimeInput label="from" value={from} onChange={setFrom} />{' '}
+          to <TimeInput label="to" value={to} onChange={setTo} />
         </div>
         <Results key={url} topic={name} url={url} />
       </Card>

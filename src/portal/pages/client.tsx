@@ -5,8 +5,9 @@ import type { ConnectionDetails } from '../../model/amqp/reports.ts';
 import { path, request, useApi } from '../api.ts';
 import { useCaller } from '../caller.ts';
 import { Action, type Values } from '../components/action.tsx';
+import { addBan, LASTING } from '../components/ban.ts';
 import { Badge, Card, type Content, Empty, Facts, Page, Pending, Stat, Stats } from '../components/layout.tsx';
-import { age, bytes, compact, count, parseDuration, time } from '../format.ts';
+import { age, bytes, compact, count, time } from '../format.ts';
 import { hrefOf } from './amqp-object.tsx';
 import { Subscriptions } from './mqtt-sessions.tsx';
 
@@ -30,11 +31,6 @@ export const Disconnect = ({ client }: { client: Client }) => (
 function Ban({ client }: { client: Client }) {
   const names: Values = { user: client.user ?? '', address: client.remote?.replace(/:\d+$|[[\]]/g, '') ?? '' };
   const types = Object.entries(names).filter(([, name]) => name !== '');
-  async function ban({ type = '', lasting }: Values): Promise<string> {
-    const until = lasting ? Date.now() + parseDuration(lasting) : undefined;
-    await request('POST', '/bans', { type, name: names[type], until });
-    return `Banned ${names[type]} ${until ? `until ${time(until)}` : 'permanently'}`;
-  }
   return (
     <Action
       label="Ban"
@@ -46,15 +42,9 @@ function Ban({ client }: { client: Client }) {
           label: 'Keep out',
           options: Object.fromEntries(types.map(([type, name]) => [type, `The ${type} ${name}`])),
         },
-        {
-          name: 'lasting',
-          label: 'Duration',
-          initial: '1h',
-          optional: true,
-          help: 'Without one, the ban is permanent.',
-        },
+        { ...LASTING, initial: '1h' },
       ]}
-      run={ban}
+      run={(values) => addBan({ ...values, name: names[values.type ?? ''] ?? '' })}
     >
       Every client with this user or address is disconnected and kept out, on all nodes. You can lift the ban under
       Users and rights.

@@ -79,12 +79,7 @@ function nodeActions({ node, state }: NodeStatus) {
   const label = cancel ? 'Activate' : 'Drain';
   return (
     <>
-      <Action
-        key={label}
-        label={label}
-        title={`${label} node ${node}`}
-        run={() => request('POST', `${url}/drain`, { cancel })}
-      >
+      <Action label={label} title={`${label} node ${node}`} run={() => request('POST', `${url}/drain`, { cancel })}>
         {cancel
           ? 'The node takes partitions again.'
           : 'Its leaderships move to other nodes, and so do its replicas where possible.'}

@@ -29,7 +29,7 @@ const topicsOf = (side?: Side): string[] =>
 function Replay({ url, topics }: { url: string; topics: readonly string[] }) {
   const fields: Field[] = [
     { name: 'from', label: 'From', options: { begin: 'The beginning', time: 'A time' } },
-    { name: 'time', label: 'Time', type: 'datetime-local', when: ({ from }) => from === 'time' },
+    { name: 'time', label: 'Time', type: 'time', when: ({ from }) => from === 'time' },
     {
       name: 'topic',
       label: 'Topic',

@@ -4,9 +4,10 @@ import type { MessagePage } from '../../admin/routes/messages.ts';
 import type { GroupDescription, GroupPartition } from '../../client/admin.ts';
 import { path, request, withQuery } from '../api.ts';
 import { useCaller } from '../caller.ts';
-import { Action, type Field, type Values } from '../components/action.tsx';
+import { Action, type Field } from '../components/action.tsx';
+import { addBan, LASTING } from '../components/ban.ts';
 import { Links } from '../components/layout.tsx';
-import { count, parseDuration, plural } from '../format.ts';
+import { count, plural } from '../format.ts';
 import { VALUE_COLUMN } from '../messages/content.tsx';
 
 type Props = { group: GroupDescription };
@@ -28,17 +29,10 @@ export function BanMembers({ group: { members } }: Props) {
   if (!caller.secured || !caller.administers || users.length === 0) return null;
   const fields: Field[] = [
     { name: 'name', label: 'User', options: users },
-    {
-      name: 'lasting',
-      label: 'Duration',
-      initial: '5m',
-      help: 'To end it sooner, lift the ban under Users and rights.',
-    },
+    { ...LASTING, initial: '5m', optional: false, help: 'To end it sooner, lift the ban under Users and rights.' },
   ];
-  const ban = ({ name, lasting }: Values) =>
-    request('POST', '/bans', { type: 'user', name, until: Date.now() + parseDuration(lasting) });
   return (
-    <Action label="Ban their user" kind="danger" fields={fields} run={ban}>
+    <Action label="Ban their user" kind="danger" fields={fields} run={addBan}>
       All connections of the user are closed, also those that produce or read for other groups. A member leaves the
       group when its session times out, usually within a minute. Some clients stop when they are refused, and must be
       restarted.

@@ -20,7 +20,7 @@ import { Repeats } from './repeats.tsx';
 
 const FIELDS: readonly Field[] = [
   { name: 'name', label: 'Name' },
-  { name: 'topics', label: 'Topics', help: 'Separated by commas.' },
+  { name: 'topics', label: 'Topics', among: 'topics', help: 'Separated by commas.' },
   { name: 'from', label: 'Start at', options: { begin: 'The oldest message', end: 'The next message' } },
 ];
 const queueOf = ({ topics = '', ...rest }: Values) => ({ ...rest, topics: topics.split(/[\s,]+/).filter(Boolean) });

@@ -21,7 +21,13 @@ const timingFields = ({ cron, timeZone = 'UTC', everyMs }: Partial<RepeatJson>):
   },
   { name: 'cron', label: 'Cron expression', initial: cron, help: 'For example 0 9 * * MON-FRI.', when: isCron },
   { name: 'timeZone', label: 'Time zone', initial: timeZone, help: 'For example Europe/Berlin.', when: isCron },
-  { name: 'every', label: 'Interval', initial: everyMs ? showTime(everyMs) : '1h', when: (values) => !isCron(values) },
+  {
+    name: 'every',
+    label: 'Interval',
+    type: 'duration',
+    initial: everyMs ? showTime(everyMs) : '1h',
+    when: (values) => !isCron(values),
+  },
 ];
 
 const timingOf = (values: Values) =>
@@ -80,7 +86,7 @@ export const Repeats = ({ queue, topics }: { queue?: string; topics?: readonly s
         label="Add repeating message"
         kind="primary"
         fields={[
-          { name: 'topic', label: 'Topic', options: topics },
+          { name: 'topic', label: 'Topic', options: topics, among: topics ? undefined : 'topics' },
           { name: 'name', label: 'Name' },
           ...timingFields({}),
           ...MESSAGE_FIELDS,

@@ -14,6 +14,7 @@ import { Repeats } from './repeats.tsx';
 const DELAY: Field = {
   name: 'delay',
   label: 'Deliver in',
+  type: 'duration',
   initial: '1h',
   help: 'For example 30s, 15m or 2d; 0 delivers it now.',
 };
@@ -52,7 +53,7 @@ const Delayed = () => (
       <Action
         label="Schedule message"
         kind="primary"
-        fields={[{ name: 'topic', label: 'Topic' }, DELAY, ...MESSAGE_FIELDS]}
+        fields={[{ name: 'topic', label: 'Topic', among: 'topics' }, DELAY, ...MESSAGE_FIELDS]}
         run={schedule}
       />
     }

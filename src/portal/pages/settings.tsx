@@ -3,6 +3,7 @@ import type { SettingReport } from '../../admin/routes/settings.ts';
 import { editSeen, path, request } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { Badge, Facts, Page } from '../components/layout.tsx';
+import { settingField } from '../components/settings-table.tsx';
 import { PagedTable } from '../components/table.tsx';
 
 const isTopicDefault = (key: string): boolean => key.startsWith('topics.') && !/autoCreate|partitions/.test(key);
@@ -32,7 +33,7 @@ const actions = (setting: SettingReport) => {
       <Action
         label="Edit"
         title={`Edit ${key}`}
-        fields={[{ name: 'value', label: 'Value', initial: value, help: allowed }]}
+        fields={[settingField(key, value, allowed)]}
         dryRun={isDefault ? (values) => request('PUT', url, { ...values, dryRun: true }) : undefined}
         version={setting.version}
         run={(values, opened) => editSeen('PUT', url, values, opened)}

@@ -20,7 +20,13 @@ const FIELDS: readonly Field[] = [
   { name: 'name', label: 'Name' },
   { name: 'partitions', label: 'Partitions', type: 'number', optional: true },
   { name: 'replicas', label: 'Replicas', type: 'number', optional: true },
-  { name: 'retention', label: 'Retention', optional: true, help: 'For example 12h or 7d; -1 keeps messages forever.' },
+  {
+    name: 'retention',
+    label: 'Retention',
+    type: 'duration',
+    optional: true,
+    help: 'For example 12h or 7d; -1 keeps messages forever.',
+  },
   {
     name: 'cleanup',
     label: 'Cleanup',

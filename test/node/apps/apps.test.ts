@@ -62,11 +62,13 @@ test.serial('an existing user and topics are taken over only on request, and the
 
 test.serial('creating an app again restores the parts that it lacks', async (t) => {
   await run('app alter legacy --partitions-max 7 --fetch-rate none');
-  await access.deleteUser('legacy');
+  await t.throwsAsync(access.deleteUser('legacy'), { message: /user of the app legacy; delete the app/ });
+  await access.removeRules((await access.rules()).filter(({ user }) => user === 'legacy'));
   const onlyNew = apiClient(admin.http.url, { ...basic('admin', PASSWORD), 'if-none-match': '*' });
   t.is((await onlyNew.attempt('POST /apps', { name: 'legacy', partitionsMax: null })).body.error.code, 'APP_EXISTS');
   t.is((await admin.http('GET /apps/legacy')).state, 'incomplete');
-  t.is(await firstValue((await create('legacy')).client, 'legacy.orders'), 'old');
+  await run('app create legacy');
+  t.is(await firstValue((await logIn('legacy', PASSWORD)).client, 'legacy.orders'), 'old');
   t.like(await admin.http('GET /apps/legacy'), { state: 'ready', limits: { partitionsMax: 7, fetchRate: null } });
 });
 

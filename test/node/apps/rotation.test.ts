@@ -71,7 +71,7 @@ test('a grace can be ended, and is refused where it cannot be kept', async (t) =
   await t.throwsAsync(access.alterUser('billing', { passwordHash: '!', graceMs }), { message: /not its hash/ });
   await t.throwsAsync(access.alterUser('billing', { password: 'new', graceMs: 1e12 }), { message: /at most/ });
   await t.throwsAsync(access.addUser('other', { password: 'new', graceMs }), { message: /existing user/ });
-  t.regex((await run('app alter shop --new-secrets --grace 7')).text, /--grace must be a time/);
+  t.regex((await run('app alter shop --new-secrets --grace 7')).text, /"7" is not a valid duration/);
 
   await access.alterUser('billing', { password: 'second', graceMs });
   await access.alterUser('billing', { admin: false });

@@ -51,7 +51,7 @@ test('percentiles are those of the recorded latencies', (t) => {
 });
 
 test('a run at a rate sends and reads every due message, and deletes only its own topic', async (t) => {
-  const run = bench('--rate 1000 --duration 300ms --size 100 --partitions 3 --json');
+  const run = bench('--rate 1000 --duration 300ms --size 100B --partitions 3 --json');
   t.is(await run.code, 0, run.err());
   const report = JSON.parse(run.out());
   t.like(report, {
@@ -68,7 +68,7 @@ test('a run at a rate sends and reads every due message, and deletes only its ow
 });
 
 test('a run without a rate reads all that it sends', async (t) => {
-  const run = bench('--duration 300ms --size 8 --in-flight 10 --json');
+  const run = bench('--duration 300ms --size 8B --in-flight 10 --json');
   t.is(await run.code, 0, run.err());
   const { ack, endToEnd } = JSON.parse(run.out());
   t.true(ack.messages > 0);
@@ -105,6 +105,14 @@ test('a topic that is deleted during the run is not created again', async (t) =>
 });
 
 test('invalid options and a topic name are rejected', async (t) => {
-  for (const options of ['--size 7', '--size 1GiB', '--rate 0', '--duration soon', '--replicas 9', USER_TOPIC])
+  for (const options of [
+    '--size 7B',
+    '--size 100',
+    '--size 1GiB',
+    '--rate 0',
+    '--duration soon',
+    '--replicas 9',
+    USER_TOPIC,
+  ])
     t.is(await bench(options).code, 2, options);
 });

@@ -40,8 +40,8 @@ test('a position is a word, an offset, a time or an age', (t) => {
 });
 
 test('durations and server lists are parsed, and invalid ones rejected', (t) => {
-  t.deepEqual(['30', '500ms', '2min'].map(parseDuration), [30_000, 500, 120_000]);
-  for (const wrong of ['', '0', '-5s', '30d', 'x'])
+  t.deepEqual(['30s', '500ms', '2min'].map(parseDuration), [30_000, 500, 120_000]);
+  for (const wrong of ['', '0', '30', '-5s', '30d', 'x'])
     t.throws(() => parseDuration(wrong), { message: /not a valid duration/ }, wrong);
   t.deepEqual(parseServers('a, b:9000,[::1]:7,[::1]'), ['a:7625', 'b:9000', '[::1]:7', '[::1]:7625']);
   for (const wrong of ['', 'a:', 'a:0', 'a:70000', 'a b', 'a,,b', '::1'])

@@ -133,7 +133,7 @@ export const EVENT_ACTIONS: readonly Action[] = [
       const node = pick(1, 2, 3);
       const path = `/cluster/nodes/${node}/drain`;
       await operator.run({
-        cli: 'cluster throttle 1000000',
+        cli: 'cluster throttle 1MB',
         api: ['PUT', '/cluster/throttle', { bytesPerSecond: 1_000_000 }],
       });
       await operator.run({ cli: `node drain ${node} --no-wait`, api: ['POST', path, {}] });

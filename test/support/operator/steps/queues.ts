@@ -215,7 +215,7 @@ export const QUEUE_ACTIONS: readonly Action[] = [
       };
       if (pick(true, false))
         await operator.run({
-          cli: `scheduled reschedule ${last.handle} --delay 1`,
+          cli: `scheduled reschedule ${last.handle} --delay 1s`,
           api: ['PATCH', path, { delayMs: 1 }],
         });
       else if (await operator.run(cancellation)) operator.mayDrop(consumer, withValue(last.value));
