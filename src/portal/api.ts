@@ -100,7 +100,7 @@ export const createNew = (method: string, url: string, body: object) =>
   request(method, url, body, undefined, { 'if-none-match': '*' });
 
 /** The request of an Edit dialog. It is refused if the object has changed since the dialog opened. */
-export const editSeen = (method: string, url: string, body: object, { version }: { version?: string }) =>
+export const editSeen = (method: string, url: string, body: object, version: string | undefined) =>
   request(method, url, body, undefined, version ? { 'if-match': `"${version}"` } : {});
 
 /** Sends a request as a dry run. A node that has none for the route refuses it. */

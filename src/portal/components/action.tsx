@@ -15,14 +15,12 @@ interface ActionProps {
   fields?: readonly Field[];
   /** A name that must be typed before the action is allowed. */
   confirm?: string;
-  /** The version of the edited object. `opened` keeps the one that the dialog opened with. */
-  version?: string;
   /** Must succeed with the current input before the action is allowed. */
   preview?: (values: Values) => Promise<Content>;
   /** Sends the action's request as a dry run. The dialog shows the impact without a further click. */
-  dryRun?: (values: Values, opened: Values) => Promise<Previewed>;
-  /** A string result is shown as the notice of success. `opened` has the values with which the dialog opened. */
-  run: (values: Values, opened: Values) => Promise<unknown>;
+  dryRun?: (values: Values) => Promise<Previewed>;
+  /** A string result is shown as the notice of success. */
+  run: (values: Values) => Promise<unknown>;
   /** Shows the result in the dialog, which stays open until the user closes it. */
   outcome?: (result: unknown) => Content;
   children?: Content;
@@ -41,7 +39,6 @@ function Dialog({
   kind,
   fields = [],
   confirm,
-  version,
   preview,
   dryRun,
   run,
@@ -55,7 +52,6 @@ function Dialog({
       fields.map(({ name, initial, options }) => [name, String(initial ?? optionsOf(options)[0]?.[0] ?? '')]),
     ),
   );
-  const [opened] = useState<Values>({ ...values, ...(version && { version }) });
   const [typed, setTyped] = useState('');
   const [previewed, setPreviewed] = useState<{ values: Values; content: Content }>();
   const [shown, setShown] = useState<Content>();
@@ -78,7 +74,7 @@ function Dialog({
     const found = await Promise.all(visible.map((field) => lookUp(field, values[field.name])));
     const notices = found.flatMap(({ notice }) => notice ?? []);
     if (notices.length > 0 && !hasWarned) return setNewNames({ values, notices });
-    const result = await run(values, opened);
+    const result = await run(values);
     refresh();
     if (outcome !== undefined) return setShown(outcome(result));
     close();
@@ -120,9 +116,7 @@ function Dialog({
             onChange={(value) => setValues((before) => ({ ...before, [field.name]: value }))}
           />
         ))}
-        {dryRun && !error && isUnderstood && (
-          <ImpactPreview values={values} load={(current) => dryRun(current, opened)} />
-        )}
+        {dryRun && !error && isUnderstood && <ImpactPreview values={values} load={dryRun} />}
         {confirm && (
           <Input field={{ name: 'confirm', label: `Type ${confirm} to confirm` }} value={typed} onChange={setTyped} />
         )}

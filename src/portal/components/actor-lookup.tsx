@@ -127,12 +127,6 @@ function failureText({ at, error, alarm }: ActorFailure): string {
   return `${time(at)}, ${alarm === undefined ? 'a message' : `the alarm${alarm && ` “${alarm}”`}`}: ${error}`;
 }
 
-/** The change names the state that the dialog opened with, so that it cannot overwrite a newer one. */
-function updateOf({ state = '' }: Values, opened: Values): object {
-  const version = Number(opened.version);
-  return { state: JSON.parse(state), ifState: JSON.parse(opened.state as string), ...(version > 0 && { version }) };
-}
-
 function Actor({ plugin, name, onChange }: { plugin: string; name: string; onChange: () => void }) {
   const url = withQuery(path`/plugins/${plugin}/actor`, { key: name });
   const { data, error } = useApi<ActorSnapshot>(url);
@@ -140,6 +134,11 @@ function Actor({ plugin, name, onChange }: { plugin: string; name: string; onCha
   const { state, alarmAt, version, waiting = 0, retry, lastFailure } = data;
   const { alarms = alarmAt === null ? [] : [{ name: '', at: alarmAt }] } = data;
   const json = JSON.stringify(state, null, 2);
+  /** The change names the state that the dialog opened with, so that it cannot overwrite a newer one. */
+  const save = ({ edited = '' }: Values) =>
+    request('PATCH', url, { state: JSON.parse(edited), ifState: state, ...(version > 0 && { version }) }).then(
+      onChange,
+    );
   const alarmTexts = alarms.map(
     ({ name, at, everyMs }) => `${time(at)}${name && `, “${name}”`}${everyMs ? `, every ${everyMs / 1_000} s` : ''}`,
   );
@@ -159,11 +158,8 @@ function Actor({ plugin, name, onChange }: { plugin: string; name: string; onCha
         <Action
           label="Edit"
           title="Edit the state"
-          fields={[
-            { name: 'state', label: 'State as JSON', type: 'json', initial: json },
-            { name: 'version', label: 'Version', initial: version, when: () => false },
-          ]}
-          run={(values, opened) => request('PATCH', url, updateOf(values, opened)).then(onChange)}
+          fields={[{ name: 'edited', label: 'State as JSON', type: 'json', initial: json }]}
+          run={save}
         >
           The change is refused if the state of {name} has changed since this dialog opened.
         </Action>

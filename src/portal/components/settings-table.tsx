@@ -70,10 +70,7 @@ export function SettingsTable({
         },
       ]}
       dryRun={preview(name, current)}
-      version={version}
-      run={({ value = '' }, opened) =>
-        editSeen('PATCH', url, { settings: { [name]: parse(name, value, current) } }, opened)
-      }
+      run={({ value = '' }) => editSeen('PATCH', url, { settings: { [name]: parse(name, value, current) } }, version)}
     >
       The change applies at once.{/^retention|^cleanup|Ttl|^length/.test(name) && ' It can delete messages.'}
     </Action>

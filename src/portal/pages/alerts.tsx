@@ -125,8 +125,7 @@ function ruleActions(rule: Rule) {
         label="Edit"
         title={`Edit ${name}`}
         fields={fieldsOf(rule)}
-        version={rule.version}
-        run={(values, opened) => editSeen('PUT', path`/alerts/rules/${name}`, ruleOf(values), opened)}
+        run={(values) => editSeen('PUT', path`/alerts/rules/${name}`, ruleOf(values), rule.version)}
       />
       <Action
         label={label}

@@ -50,9 +50,11 @@ const limitField = (limit: keyof AppLimits, value: number | null): Field => ({
   initial: value === null ? '' : countsBytes(limit) ? sizeText(showLimit(limit, value)) : value,
 });
 
-/** Only those that differ from `opened`, so that the form does not undo what another user has changed meanwhile. */
-function limitsIn(values: Values, opened: Values = {}): Partial<AppLimits> {
-  const given = APP_LIMITS.filter((limit) => values[limit] !== opened[limit]).map((limit) => {
+/** Only those that differ from `before`, so that the form does not undo what another user has changed meanwhile. */
+function limitsIn(values: Values, before?: AppLimits): Partial<AppLimits> {
+  const given = APP_LIMITS.filter(
+    (limit) => limit in values && !(before && values[limit] === String(limitField(limit, before[limit]).initial)),
+  ).map((limit) => {
     const text = values[limit]?.trim() ?? '';
     const value = text === '' ? null : countsBytes(limit) ? parseSize(text) : Number(text);
     if (value !== null && value < 1)
@@ -117,7 +119,7 @@ export const ChangeLimits = ({ name, limits }: App) => (
   <Action
     label="Change limits"
     fields={APP_LIMITS.map((limit) => limitField(limit, limits[limit]))}
-    run={(values, opened) => request('PATCH', urlOf(name), limitsIn(values, opened))}
+    run={(values) => request('PATCH', urlOf(name), limitsIn(values, limits))}
   >
     An empty limit is none.
   </Action>

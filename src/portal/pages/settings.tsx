@@ -35,8 +35,7 @@ const actions = (setting: SettingReport) => {
         title={`Edit ${key}`}
         fields={[settingField(key, value, allowed)]}
         dryRun={isDefault ? (values) => request('PUT', url, { ...values, dryRun: true }) : undefined}
-        version={setting.version}
-        run={(values, opened) => editSeen('PUT', url, values, opened)}
+        run={(values) => editSeen('PUT', url, values, setting.version)}
       >
         {effectOf(setting)}
       </Action>

@@ -17,6 +17,8 @@ const test = needs('chromium').serial;
 const password = 'a-test-password';
 /** The name of one object of each kind. */
 const TAKEN = 'taken';
+/** An app cannot have the name of a queue. */
+const APP = 'shop';
 let store: Awaited<ReturnType<typeof startFolder>>;
 let node: RunningNode;
 let api: ReturnType<typeof apiClient>;
@@ -43,8 +45,9 @@ test.before(async () => {
     'plugin.folder': dirname(example('devices')),
   });
   api = apiClient(`http://127.0.0.1:${node.admin.port}`, basic('admin', password));
-  client = await connect({ servers: `127.0.0.1:${node.port}`, user: 'admin', password });
-  await api('POST /apps', { name: TAKEN });
+  client = await connect({ server: node.native, user: 'admin', password });
+  await api('POST /apps', { name: APP });
+  await api('POST /users', { name: TAKEN, password });
   await failJobs(TAKEN, ['one', 1]);
   await api(`PATCH /topics/${TAKEN}`, { settings: { archive: true } });
   await api(`PUT /alerts/rules/${TAKEN}`, { measure: 'nodesDown', above: 1 });
@@ -58,7 +61,7 @@ test.after.always(async () => {
   await node.stop().finally(store.stop);
 });
 
-const isSeeded = (path: string): boolean => new RegExp(`^[^/]+/${TAKEN}$|amq\\.topic$`).test(path);
+const isSeeded = (path: string): boolean => new RegExp(`^[^/]+/(${TAKEN}|${APP})$|amq\\.topic$`).test(path);
 const button = (name: string, within: Pick<Locator, 'getByRole'> = portal.page) =>
   within.getByRole('button', { name, exact: true });
 const submit = () => portal.page.locator('dialog [type=submit]').click();
@@ -183,7 +186,10 @@ test('every dialog stays as it opened while its page changes, and every Create r
       if (!title.startsWith('Create')) continue;
       for (const input of await dialog.locator('input[required]').all())
         if ((await input.inputValue()) === '')
-          await input.fill({ number: '1', password }[String(await input.getAttribute('type'))] ?? TAKEN);
+          await input.fill(
+            { number: '1', password }[String(await input.getAttribute('type'))] ??
+              (title === 'Create app' ? APP : TAKEN),
+          );
       await submit();
       t.regex(await dialog.getByRole('alert').innerText(), /exists/, title);
       created.push(title);
@@ -276,7 +282,7 @@ test('a ban or rule that would not do what it says, and the deletion of an appâ€
     (await api.attempt(route, body)).body.error.message;
   t.regex(await refusal('POST /bans', { type: 'user', name: TAKEN, until: 1 }), /must be in the future/);
   t.regex(await refusal('POST /bans', { type: 'user', name: '10.0.0.5' }), /is an address/);
-  t.regex(await refusal(`DELETE /users/${TAKEN}`), /user of the app taken/);
+  t.regex(await refusal(`DELETE /users/${APP}`), /user of the app shop/);
   t.like(await api('GET /bans'), { total: 1, items: [{ name: TAKEN }] });
 });
 
