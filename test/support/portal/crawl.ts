@@ -22,9 +22,9 @@ const COUNT_REQUESTS = `if (!('pending' in window)) {
 
 /** Resolves when the page has had no request for several frames. */
 export async function settle({ page }: Portal): Promise<void> {
-  await page.evaluate(COUNT_REQUESTS);
-  await page.evaluate(`(async () => {
-    for (let quiet = 0; quiet < 4; quiet = pending === 0 ? quiet + 1 : 0) await new Promise(requestAnimationFrame);
+  await page.evaluate(`${COUNT_REQUESTS}; (async () => {
+    const isLoading = () => pending > 0 || document.querySelector('main').textContent.includes('Loading…');
+    for (let quiet = 0; quiet < 3; quiet = !isLoading() ? quiet + 1 : 0) await new Promise(requestAnimationFrame);
   })()`);
 }
 
@@ -34,25 +34,36 @@ export async function* pagesOf(portal: Portal, isWanted: (path: string) => boole
     portal.page.evaluate(`[...document.querySelectorAll('${area} a[href^="#/"]')].map((a) => a.hash.slice(2))`);
   const paths = new Set(await linksIn('aside nav'));
   for (const path of paths) {
-    await portal.visit(path);
+    await portal.page.evaluate(`${COUNT_REQUESTS}; location.hash = ${JSON.stringify(`/${path}`)}`);
     await settle(portal);
     const links = [...(await linksIn('main .tabs')), ...(await linksIn('main')).filter(isWanted)];
     for (const link of links) if (!link.includes('?')) paths.add(link);
-    const details = portal.page.getByRole('button', { name: 'Details', exact: true, expanded: false }).first();
-    if (await details.isVisible()) await details.click().then(() => settle(portal));
+    const details = portal.page.locator('[aria-label=Details][aria-expanded=false]').first();
+    if (await details.isVisible()) await details.dispatchEvent('click').then(() => settle(portal));
+    console.error('DBG', Math.round(performance.now() / 1000), path);
     yield path;
   }
 }
 
-/** Opens each dialog of the present page whose title is not in `seen`, and closes it afterwards. */
-export async function* dialogsOf(portal: Portal, seen: Set<string>): AsyncGenerator<[string, Locator]> {
-  const dialog = portal.page.getByRole('dialog');
-  const buttons = portal.page.locator('main [aria-haspopup=dialog]');
-  for (let index = 0; index < (await buttons.count()); index++) {
-    await buttons.nth(index).dispatchEvent('click');
-    const title = String(await dialog.getAttribute('aria-label'));
-    if (seen.size < seen.add(title).size) yield [title, dialog];
-    await dialog.getByRole('button', { name: 'Cancel', exact: true }).dispatchEvent('click');
-    await dialog.waitFor({ state: 'detached' });
+/**
+ * Rows of a table have the same dialog, so one stands for all. The exception is a table of settings, where the unit in the name
+ * decides the field. The buttons of a page's header are the same on each of its tabs.
+ */
+const DIALOG_KINDS = `[...document.querySelectorAll('main [aria-haspopup=dialog]')].map((button) => [
+  location.hash.split('/')[1],
+  button.closest('.page-header') ? '' : document.querySelector('.tabs [aria-current=page]')?.hash,
+  button.textContent,
+  /(Ms|Bytes)(Max|Min)?\\b/.exec(button.closest('tr')?.innerText)?.[1],
+].join())`;
+
+/** Opens each kind of dialog of the present page that is not in `seen`, yields it with its title, and closes it. */
+export async function* dialogsOf({ page }: Portal, seen: Set<string>): AsyncGenerator<[string, Locator]> {
+  const dialog = page.locator('dialog');
+  for (const [index, kind] of (await page.evaluate<string[]>(DIALOG_KINDS)).entries()) {
+    if (seen.has(kind)) continue;
+    seen.add(kind);
+    await page.locator('main [aria-haspopup=dialog]').nth(index).dispatchEvent('click');
+    yield [String(await dialog.getAttribute('aria-label')), dialog];
+    await dialog.locator('.row.end [type=button]').dispatchEvent('click');
   }
 }
