@@ -51,6 +51,7 @@ test.before(async () => {
   await api(`PUT /alerts/rules/${TAKEN}`, { measure: 'nodesDown', above: 1 });
   await api('POST /scheduled', { topic: TAKEN, message: { value: '1' }, delayMs: 3_600_000 });
   await api('POST /repeats', { topic: TAKEN, name: TAKEN, cron: '@yearly', message: { value: '1' } });
+  await api('POST /groups/readers/commit', { topic: TAKEN, cursor: '0:0' });
   await until('the archive', async () => (await api('GET /archives')).total > 0);
   portal = await openPortal(api.url);
   await portal.logIn('admin', password);
@@ -60,7 +61,7 @@ test.after.always(async () => {
   await node.stop().finally(store.stop);
 });
 
-const isSeeded = (path: string): boolean => new RegExp(`^[^/]+/(${TAKEN}|${APP})$|amq\\.topic$`).test(path);
+const isSeeded = (path: string): boolean => new RegExp(`^[^/]+/(${TAKEN}|${APP}|readers)$|amq\\.topic$`).test(path);
 const button = (name: string, within: Pick<Locator, 'getByRole'> = portal.page) =>
   within.getByRole('button', { name, exact: true });
 const submit = () => portal.page.locator('dialog [type=submit]').click();
@@ -152,7 +153,7 @@ test('every field for a duration, size, time, name or JSON refuses what it could
     }
     times += await checkTimes(t, path);
   }
-  t.deepEqual(new Set(checked.values()), new Set(['duration', 'size', 'name', 'json']));
+  t.deepEqual([...new Set(checked.values())].sort(), ['duration', 'json', 'name', 'size']);
   t.true(checked.size > 20 && times >= 5, `${checked.size} fields and ${times} times`);
   t.deepEqual(portal.problems, []);
 });

@@ -71,12 +71,13 @@ test.after.always(() => node.stop().finally(store.stop));
 
 const button = (name: string) => portal.page.getByRole('button', { name, exact: true });
 const submitButton = () => portal.page.locator('dialog [type=submit]');
-/** Opens a dialog, fills the fields whose labels start with the given words, and submits it. */
-async function act(name: string, fields: Record<string, string>): Promise<void> {
+/** Opens a dialog, fills the fields whose labels start with the given words, and submits it. A new name is confirmed. */
+async function act(name: string, fields: Record<string, string>, hasNewName = false): Promise<void> {
   const dialog = portal.page.getByRole('dialog');
   await button(name).first().click();
   for (const [label, value] of Object.entries(fields)) await dialog.getByLabel(new RegExp(`^${label}`)).fill(value);
   await submitButton().click();
+  if (hasNewName) await button(`${name} anyway`).click();
   await dialog.waitFor({ state: 'detached' });
 }
 
@@ -249,7 +250,7 @@ inBrowser('an operator finds an archived message, restores it, and deletes the a
   await page.getByText('2 messages', { exact: true }).waitFor();
   await page.getByLabel('Exact key').fill('A-17');
   await page.getByText('1 message', { exact: true }).waitFor();
-  await act('Restore', { Publish: 'replay' });
+  await act('Restore', { Publish: 'replay' }, true);
   t.like(await api('GET /topics/replay/messages'), { items: [{ value: 'order A-17' }, undefined] });
   await act('Delete archive', { Type: 'kept' });
   t.deepEqual((await api('GET /archives/kept/messages')).items, []);
@@ -290,7 +291,7 @@ inBrowser('the forms for schemas, queues, delays, alerts and rights take effect'
   ];
   for (const [path, action, fields, route, expected] of forms) {
     await visit(path);
-    await act(action, fields);
+    await act(action, fields, ['Create queue', 'Add rule'].includes(action));
     t.like(await api(`GET /${route}`), expected);
   }
   await api('POST /topics/jobs/messages', {

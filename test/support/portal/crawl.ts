@@ -40,7 +40,6 @@ export async function* pagesOf(portal: Portal, isWanted: (path: string) => boole
     for (const link of links) if (!link.includes('?')) paths.add(link);
     const details = portal.page.locator('[aria-label=Details][aria-expanded=false]').first();
     if (await details.isVisible()) await details.dispatchEvent('click').then(() => settle(portal));
-    console.error('DBG', Math.round(performance.now() / 1000), path);
     yield path;
   }
 }
