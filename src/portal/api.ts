@@ -41,9 +41,6 @@ export function withQuery(url: string, parameters: object): string {
 /** What the latest dry run has seen. It goes with the same request until that succeeds, or is refused for going beyond it. */
 let lastDryRun: { readonly request: string; readonly seen: string } | undefined;
 
-const isConflict = async (response: Response): Promise<boolean> =>
-  (await response.clone().text()).includes('"VERSION_CONFLICT"');
-
 let isFinal = false;
 
 /** The requests of `run` keep nothing for an undo. */
@@ -83,7 +80,7 @@ export async function request<T>(
   if (marks !== null) lastDryRun = { request: identity, seen: marks };
   const undo = response.headers.get('callboard-undo');
   if (undo !== null) changes.dispatchEvent(new CustomEvent('undoable', { detail: undo }));
-  if (seen && (response.ok || (await isConflict(response)))) lastDryRun = undefined;
+  if (seen && response.ok) lastDryRun = undefined;
   if (response.ok) return response.status === 204 ? (undefined as T) : response.json();
   if (response.status === 401 && token !== null && token === sessionStorage.getItem('token')) {
     sessionStorage.removeItem('token');
@@ -92,6 +89,7 @@ export async function request<T>(
   const failure = await response
     .json()
     .catch(() => ({ message: `The request failed with status ${response.status}.` }));
+  if (seen && failure.error?.code === 'VERSION_CONFLICT') lastDryRun = undefined;
   throw new RequestError(response.status, failure.error ?? failure);
 }
 

@@ -11,7 +11,7 @@ import { AdminRefusal, callAdmin, withAdminUrl } from '../admin-api.ts';
 import { type CommandContext, command, globalsOf, print } from '../command.ts';
 import { canConfirm, confirm } from '../confirm.ts';
 import { CommandError, EXIT, usage } from '../exit.ts';
-import { parseGrace } from '../parse.ts';
+import { parseDelay } from '../parse.ts';
 import { readLimitedText, TooLargeError } from '../read-limited.ts';
 import { resolveSecrets } from '../secret-references.ts';
 
@@ -68,7 +68,7 @@ export function applyCommand(context: CommandContext): Command {
     .option('--grace <time>', 'keep the passwords that the file replaces valid for this long')
     .option('--yes', 'confirm the deletions, and the changes that destroy messages');
   return self.action(async (name: string, { app, check = false, dryRun = check, prune = false, grace, yes }) => {
-    const graceMs = grace === undefined ? undefined : parseGrace(grace);
+    const graceMs = grace === undefined ? undefined : parseDelay(grace);
     const file = parseYaml(name === '-' ? 'standard input' : name, await read(name, context));
     const document = documentOf(file);
     const located = (problems: readonly Problem[], hint?: string): Error =>

@@ -54,8 +54,8 @@ const OPENING: readonly MessageState[] = [
 
 const isFinal = (state: MessageState): boolean => ['failed', 'completed', 'cancelled'].includes(state);
 const urlOf = ({ name }: QueueDescription): string => path`/queues/${name}`;
-const linkTo = (queue: QueueDescription, state: MessageState, id?: string): string =>
-  `#${withQuery(urlOf(queue), { ...Object.fromEntries(splitHash()[1]), state, id })}`;
+const linkTo = (queue: QueueDescription, state: MessageState, id?: string, at?: string): string =>
+  `#${withQuery(urlOf(queue), { ...Object.fromEntries(splitHash()[1]), state, id, at })}`;
 const nounOf = ({ settings }: QueueDescription): string => (settings.jobs ? 'job' : 'message');
 
 const Denied = ({ queue, error }: Props & { error: RequestError }) => (
@@ -68,13 +68,13 @@ function Progress({ value }: { value: unknown }) {
 }
 
 /** Several finished jobs may have one id, so each is named by the address of its record. */
-const handleOf = (entry: Entry): string =>
-  entry.job && entry.finishedAt !== undefined ? addressOf(entry.topic, entry) : entry.id;
+const recordOf = (entry: Entry): string | undefined =>
+  entry.job && entry.finishedAt !== undefined ? addressOf(entry.topic, entry) : undefined;
 
 function Changes({ queue, entry }: Props & { entry: Entry }) {
   const { id, state, finishedAt } = entry;
   const change = (action: string, options?: object) =>
-    previewed('POST', `${urlOf(queue)}/message/${action}`, { body: { id: handleOf(entry), ...options } });
+    previewed('POST', `${urlOf(queue)}/message/${action}`, { body: { id: recordOf(entry) ?? id, ...options } });
   return (
     <>
       {['delayed', 'retrying', 'failed'].includes(state) && (
@@ -109,7 +109,7 @@ function columnsOf(queue: QueueDescription, state: MessageState): Column<Entry>[
     [
       'Id',
       (entry) => (
-        <a href={linkTo(queue, state, handleOf(entry))} title={entry.id}>
+        <a href={linkTo(queue, state, entry.id, recordOf(entry))} title={entry.id}>
           {entry.id}
         </a>
       ),
@@ -188,7 +188,11 @@ function factsOf({ job, worker, ...entry }: Entry): [string, Content][] {
 }
 
 function Detail({ queue, id }: Props & { id: string }) {
-  const { data: entry, error } = useApi<Entry>(withQuery(`${urlOf(queue)}/message`, { id }));
+  const [at] = useUrlState('at');
+  const linked = useApi<Entry>(withQuery(`${urlOf(queue)}/message`, { id: at || id }));
+  const isGone = at !== '' && linked.error?.status === 404;
+  const latest = useApi<Entry>(isGone ? withQuery(`${urlOf(queue)}/message`, { id }) : null);
+  const { data: entry, error } = isGone ? latest : linked;
   if (error?.status === 403) return <Denied queue={queue} error={error} />;
   if (error?.status === 404)
     return (
@@ -200,6 +204,7 @@ function Detail({ queue, id }: Props & { id: string }) {
   const { job, state, errors, headers } = entry;
   return (
     <div class="entry stack">
+      {isGone && <p class="notice warn">That job was retried or removed. This is the latest one with its id.</p>}
       <Problem error={error} />
       <div class="row">
         <h2 class="grow">
