@@ -1,6 +1,7 @@
 /** Users, ACL rules, bans and topic modes. */
 
 import { Type } from '@sinclair/typebox';
+import { brokerDateNow } from '../../../runtime/platform/broker-now.ts';
 import { ACTIONS, RESOURCE_TYPES, TOPIC_MODES } from '../../model/access/access.ts';
 import { type Api, natural, oneOf } from '../api.ts';
 import { readApps } from '../apps/storage.ts';
@@ -92,7 +93,8 @@ export function accessRoutes(api: Api): void {
       body: { ...BAN, until: Type.Optional(natural('Unix ms; by default forever.')) },
     },
     async ({ session, body }) => {
-      if ((body.until ?? Infinity) <= Date.now()) throw invalid('until', 'must be in the future; DELETE lifts a ban');
+      if ((body.until ?? Infinity) <= brokerDateNow())
+        throw invalid('until', 'must be in the future; DELETE lifts a ban');
       await session.call({ call: 'alterBan', ban: body });
     },
   );

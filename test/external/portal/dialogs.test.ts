@@ -29,7 +29,7 @@ async function failJobs(queue: string, ...added: [id: string, data: unknown][]):
   await using client = await connect({ server: node.native, user: 'admin', password });
   const jobs = client.jobs(queue, { onError() {} });
   void jobs.work(() => Promise.reject(new UnrecoverableError('broken')));
-  for (const [id, data] of added) await (await jobs.add('report', data, { id })).result().catch(() => {});
+  for (const [id, data] of added) await Promise.allSettled([(await jobs.add('report', data, { id })).result()]);
 }
 
 test.before(async () => {

@@ -568,7 +568,7 @@ inBrowser("an app opens its own page, and sees no other app's name", async (t) =
   };
   for (const [path, text] of Object.entries(pages)) {
     await visit(path);
-    await page.locator('tbody').getByText(text, { exact: true }).waitFor();
+    await page.locator('tbody').getByText(text, { exact: true }).first().waitFor();
     t.notRegex(await page.locator('main').innerText(), /rival|admin/);
     t.is(await page.locator('[role=alert]').count(), 0);
   }
