@@ -3,6 +3,7 @@
  * entry. After adding a route or changing what one returns, run `npm run generate -- api`.
  */
 
+import type { Readable } from 'node:stream';
 import { type Static, type TObject, type TProperties, Type } from '@sinclair/typebox';
 import { Ajv } from 'ajv';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -43,6 +44,23 @@ interface RouteOptions<Query, Body> {
   readonly status?: number;
   /** Only a dry run gets the handler's result. A real request gets 204. */
   readonly respondsToDryRun?: true;
+  /** The route has one path parameter and returns a {@link ListPage}. `POST /downloads` streams all of its pages. */
+  readonly downloadable?: true;
+  /** The raw body is a form, whose field `token` may replace the Authorization header. A form cannot set a header. */
+  readonly tokenInForm?: true;
+}
+
+/** The last page has no cursor, or `more` is false. */
+export interface ListPage {
+  readonly items: readonly object[];
+  readonly cursor?: string | null;
+  readonly more?: boolean;
+}
+
+interface DownloadableList {
+  readonly path: string;
+  readonly query: TObject;
+  read(input: { session: Session; params: object; query: object }): Promise<ListPage>;
 }
 
 type AddRoute = <Path extends string, Query extends TProperties, Body extends TProperties>(
@@ -67,7 +85,7 @@ type AddRoute = <Path extends string, Query extends TProperties, Body extends TP
 export type JsonText = string & { readonly brand: 'JsonText' };
 
 /** A response that is sent as it is, with the content type that its handler has set. */
-export type Bytes = Buffer & { readonly brand: 'Bytes' };
+export type Bytes = (Buffer | Readable) & { readonly brand: 'Bytes' };
 
 const PUBLIC_BODY_BYTES_MAX = 32 * 1024;
 
@@ -97,6 +115,7 @@ export class Api {
   readonly broker: Broker;
   readonly schemas: RegistryStore;
   readonly operations: Operation[] = [];
+  readonly downloadable: DownloadableList[] = [];
   readonly get = this.#method('get');
   readonly post = this.#method('post');
   readonly put = this.#method('put');
@@ -151,18 +170,21 @@ export class Api {
 
   #method(method: Operation['method']): AddRoute {
     return (path, route, handler) => {
-      const { access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, rawBody } = route;
+      const { access = 'admin', status, respondsToDryRun, exactNumbers, bodyBytesMax, rawBody, tokenInForm } = route;
       const query = exactly(route.query ?? {});
       const body = exactly(route.body ?? {});
       this.operations.push({ ...route, method, path, access, query, body: route.body && body });
+      if (route.downloadable) this.downloadable.push({ path, query, read: handler as DownloadableList['read'] });
       this.fastify.route({
         method: method.toUpperCase(),
         url: `/api/v1${path}`,
-        ...(access === 'public' ? { bodyLimit: PUBLIC_BODY_BYTES_MAX } : {}),
+        ...(access === 'public' || tokenInForm ? { bodyLimit: PUBLIC_BODY_BYTES_MAX } : {}),
         ...(bodyBytesMax && { bodyLimit: bodyBytesMax }),
         config: { exactNumbers, rawBody },
-        // This hook runs before the body is read.
-        onRequest: async (request, reply) => {
+        // The hook onRequest runs before the body is read.
+        [tokenInForm ? 'preHandler' : 'onRequest']: async (request: FastifyRequest, reply: FastifyReply) => {
+          const token = tokenInForm && new URLSearchParams(request.body?.toString()).get('token');
+          if (token) request.raw.headers.authorization = `Bearer ${token}`;
           if (access !== 'public') this.#sessions.set(request, await this.sessionOf(request, reply, access));
         },
         handler: async (request, reply) => {

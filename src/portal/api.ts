@@ -120,6 +120,8 @@ export const previewed = (
 export interface Loaded<T> {
   /** The last response. It stays while a newer one loads or fails. */
   readonly data?: T;
+  /** The URL that `data` came from. */
+  readonly url?: string;
   readonly error?: RequestError;
 }
 
@@ -135,7 +137,7 @@ export function useApi<T>(url: string | null, pollMs = POLL_MS): Loaded<T> {
       if (document.hidden && latest > 0) return;
       const attempt = ++latest;
       const result: Loaded<T> = await request<T>('GET', url).then(
-        (data) => ({ data, error: undefined }),
+        (data) => ({ data, url, error: undefined }),
         (error) => ({ error }),
       );
       if (attempt !== latest) return;

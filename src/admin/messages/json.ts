@@ -42,7 +42,7 @@ export const messageJson = ({ topic, partition, offset, timestamp, ...content }:
 });
 
 /** For lists that can only be read from their start. */
-export const LISTED_MESSAGES_MAX = 1_000;
+const LISTED_MESSAGES_MAX = 1_000;
 export const MESSAGE_PAGE = {
   ...FIXED_PAGE,
   offset: Type.Integer({ default: 0, minimum: 0, maximum: LISTED_MESSAGES_MAX }),

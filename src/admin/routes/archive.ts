@@ -156,7 +156,7 @@ export function archiveRoutes(api: Api): void {
 
   api.get(
     '/archives/:topic/messages',
-    { summary: 'Search an archive; repeat until the cursor is null', access, query: FILTER },
+    { summary: 'Search an archive; repeat until the cursor is null', access, query: FILTER, downloadable: true },
     async ({ session, params, query }) => {
       const found = await search(api, session, params.topic, query);
       const groups = found.items.length === 0 ? [] : await committedOffsets(session);

@@ -86,6 +86,7 @@ export function deadLetterRoutes(api: Api): void {
     {
       summary: 'Read all unresolved dead letters in pages; while there is a cursor, more may follow',
       access,
+      downloadable: true,
       query: {
         search,
         cause,

@@ -15,6 +15,7 @@ export { configurationRoutes } from './configuration.ts';
 export { connectorRoutes } from './connectors.ts';
 export { deadLetterRoutes } from './dead-letters.ts';
 export { dependentRoutes } from './dependents.ts';
+export { downloadRoutes } from './downloads.ts';
 export { groupRoutes } from './groups.ts';
 export { loginRoutes } from './logins.ts';
 export { lookupRoutes } from './lookup.ts';

@@ -32,7 +32,7 @@ export const LOOKUP = {
 export function lookupRoutes(api: Api): void {
   api.get(
     '/topics/:topic/lookup',
-    { summary: 'Find messages by key, message id or time', access: 'delegated', query: LOOKUP },
+    { summary: 'Find messages by key, message id or time', access: 'delegated', query: LOOKUP, downloadable: true },
     async ({ session, params, query }) => {
       const { messages, ...rest } = await lookUp(session, params.topic, query);
       return { items: messages.map(messageJson), ...rest };

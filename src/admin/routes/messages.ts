@@ -45,7 +45,7 @@ export type MessagePage = Awaited<ReturnType<typeof readMessages>>;
 export function messageRoutes(api: Api): void {
   api.get(
     '/topics/:topic/messages',
-    { summary: 'Read or search committed messages', access: 'delegated', query: READ },
+    { summary: 'Read or search committed messages', access: 'delegated', query: READ, downloadable: true },
     ({ session, params, query }) => readMessages(api, session, params.topic, query),
   );
 

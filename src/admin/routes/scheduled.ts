@@ -6,9 +6,12 @@ import type { ScheduledMessage } from '../../client/queue/scheduled-admin.ts';
 import { type Api, natural } from '../api.ts';
 import { DRY_RUN } from '../dry-run.ts';
 import { invalid } from '../errors.ts';
-import { page } from '../lists.ts';
-import { contentJson, LISTED_MESSAGES_MAX, MESSAGE_PAGE, NEW_MESSAGE, outgoingMessage } from '../messages/json.ts';
+import { FIXED_PAGE } from '../lists.ts';
+import { contentJson, NEW_MESSAGE, outgoingMessage } from '../messages/json.ts';
 import { sum } from '../monitoring/collect.ts';
+
+/** After this time, a search that has filled its page stops counting. */
+const COUNT_MS_MAX = 1_000;
 
 const DUE = { at: Type.Optional(natural('Unix ms.')), delayMs: Type.Optional(natural('Instead of at.')) };
 
@@ -27,18 +30,28 @@ export function scheduledRoutes(api: Api): void {
   api.get(
     '/scheduled',
     {
-      summary: `List delayed messages by due time; a search covers the next ${LISTED_MESSAGES_MAX}`,
+      summary: 'List delayed messages by due time; while more is true, total is a lower bound',
       access,
-      query: { ...MESSAGE_PAGE, topic: Type.Optional(Type.String()) },
+      query: { ...FIXED_PAGE, topic: Type.Optional(Type.String()) },
     },
     async ({ session, query }) => {
       const { scheduled } = await session.admin();
       const { topic, search, offset, limit } = query;
-      const next = await scheduled.list({ topic, limit: search ? LISTED_MESSAGES_MAX : offset + limit });
-      const { items, total } = page(next, query, ({ topic, key, value }) => [topic, key, value].join(' '));
-      const counts = search ? [] : await scheduled.count({ topic });
+      const text = search.toLowerCase();
+      const items: ScheduledJson[] = [];
+      const deadline = performance.now() + (search ? COUNT_MS_MAX : 0);
+      let total = 0;
+      let more = false;
+      for await (const message of scheduled.scan({ topic })) {
+        more = total > offset + limit && performance.now() >= deadline;
+        if (more) break;
+        if (search && ![message.topic, message.key, message.value].join(' ').toLowerCase().includes(text)) continue;
+        if (total++ >= offset && items.length < limit) items.push(scheduledJson(message));
+      }
+      if (search || !more) return { items, total, more };
+      const counts = await scheduled.count({ topic });
       const readable = counts.filter((part) => session.may('read', { type: 'topic', name: part.topic }));
-      return { items: items.map(scheduledJson), total: search ? total : sum(readable.map(({ messages }) => messages)) };
+      return { items, total: sum(readable.map(({ messages }) => messages)), more: false };
     },
   );
 

@@ -40,6 +40,12 @@ export interface ListScheduledOptions extends CallOptions {
 
 type NamedCount = ScheduledCount & { readonly name: string };
 
+/** A partition's next message, or only its due time until the partition is first read. */
+type Head = { deliverAt: number; message?: ScheduledMessage; rest: AsyncGenerator<ScheduledMessage, void> };
+
+/** Pages grow from this many messages, so that a short list is cheap and a long one is fast. */
+const FIRST_PAGE = 8;
+
 const byDueTime = (one: { deliverAt: number }, other: { deliverAt: number }): number => one.deliverAt - other.deliverAt;
 
 /** Manages delayed messages that are not due yet. It is `admin.scheduled`. */
@@ -63,12 +69,15 @@ export class ScheduledAdmin {
   async list(options: ListScheduledOptions = {}): Promise<ScheduledMessage[]> {
     checkOptions(this.#connection.reporter, 'scheduled.list()', options, callOptions('topic limit'));
     const limit = options.limit === undefined ? Infinity : Math.ceil(positive('limit', options.limit));
-    let found: ScheduledMessage[] = [];
-    for (const part of await this.#counts(options, options.topic === undefined)) {
-      if (part.deliverAt >= (found[limit - 1]?.deliverAt ?? Infinity)) break;
-      found = [...found, ...(await this.#listPartition(part, limit, options))].sort(byDueTime).slice(0, limit);
-    }
+    const found: ScheduledMessage[] = [];
+    for await (const message of this.#merge(options)) if (found.push(message) === limit) break;
     return found;
+  }
+
+  /** Yields all that {@link list} would return, and holds only a page of each partition in memory. */
+  scan(options: Omit<ListScheduledOptions, 'limit'> = {}): AsyncGenerator<ScheduledMessage> {
+    checkOptions(this.#connection.reporter, 'scheduled.scan()', options, callOptions('topic'));
+    return this.#merge(options);
   }
 
   /** @throws CallboardError UNKNOWN_SCHEDULED if the message was already delivered, cancelled or rescheduled. */
@@ -122,33 +131,41 @@ export class ScheduledAdmin {
     return new Map();
   }
 
-  async #listPartition(
-    { topic, partition, name }: NamedCount,
-    limit: number,
-    options: CallOptions,
-  ): Promise<ScheduledMessage[]> {
-    const found: ScheduledMessage[] = [];
-    for (let after: DueKey | undefined; found.length < limit; ) {
-      const countMax = Math.min(limit - found.length, SCHEDULED_PER_REQUEST_MAX);
+  /** Merges the partitions by due time. A partition is first read when its earliest message is the next. */
+  async *#merge(options: ListScheduledOptions): AsyncGenerator<ScheduledMessage> {
+    const parts = await this.#counts(options, options.topic === undefined);
+    const pageMax = Math.max(FIRST_PAGE, Math.floor(SCHEDULED_PER_REQUEST_MAX / parts.length));
+    const heads: Head[] = parts.map((part) => ({ ...part, rest: this.#readPartition(part, pageMax, options) }));
+    for (let head = heads.shift(); head !== undefined; head = heads.shift()) {
+      if (head.message) yield head.message;
+      const { value: message } = await head.rest.next();
+      if (!message) continue;
+      const later = heads.findIndex(({ deliverAt }) => deliverAt >= message.deliverAt);
+      heads.splice(later < 0 ? heads.length : later, 0, { deliverAt: message.deliverAt, message, rest: head.rest });
+    }
+  }
+
+  async *#readPartition({ topic, partition, name }: NamedCount, pageMax: number, options: CallOptions): Head['rest'] {
+    let after: DueKey | undefined;
+    for (let countMax = FIRST_PAGE; ; countMax = Math.min(4 * countMax, pageMax)) {
       const { handles, batch } = await this.#connection.call(
         { call: 'listScheduled', topic, partition, countMax, ...(after && { after }) },
         options,
       );
-      if (handles.length === 0) break;
+      if (handles.length === 0) return;
       const records = new Records(batch, batch.subarray(BATCH_HEADER_BYTES));
       for (const handle of handles) {
         records.next();
-        found.push({
+        yield {
           handle: formatHandle(handle),
           deliverAt: handle.deliverAt,
           topic: name,
           partition,
           ...buffersOf(records),
-        });
+        };
         after = { deliverAt: handle.deliverAt, id: handle.id };
       }
     }
-    return found;
   }
 }
 

@@ -117,7 +117,18 @@ export function Rows<Row>({
   );
 }
 
-function Pager({ offset, total, onChange }: { offset: number; total: number; onChange: (offset: number) => void }) {
+/** With `more`, the total is a lower bound. */
+function Pager({
+  offset,
+  total,
+  more,
+  onChange,
+}: {
+  offset: number;
+  total: number;
+  more?: boolean;
+  onChange: (offset: number) => void;
+}) {
   useEffect(() => {
     if (offset >= total) onChange(0);
   }, [offset, total, onChange]);
@@ -125,7 +136,8 @@ function Pager({ offset, total, onChange }: { offset: number; total: number; onC
   return (
     <footer>
       <span>
-        {count(offset + 1)}–{count(Math.min(total, offset + PAGE_ROWS))} of {count(total)}
+        {count(offset + 1)}–{count(Math.min(total, offset + PAGE_ROWS))} of {more && 'at least '}
+        {count(total)}
       </span>
       <button type="button" disabled={offset === 0} onClick={() => onChange(offset - PAGE_ROWS)}>
         Previous
@@ -209,10 +221,10 @@ export function PagedTable<Row>({
   const sort = table.columns.some(([, , , field]) => given.replace(/^-/, '') === field) ? given : '';
   const [offset, setOffset] = useState(0);
   useEffect(() => setOffset(0), [url, search, sort]);
-  const { data, error } = useApi<{ items: Row[]; total: number; more?: boolean }>(
-    withQuery(url, { search, sort, offset, limit: PAGE_ROWS }),
-    4_000,
-  );
+  const wanted = withQuery(url, { search, sort, offset, limit: PAGE_ROWS });
+  const { data, error, url: loaded } = useApi<{ items: Row[]; total: number; more?: boolean }>(wanted, 4_000);
+  // The rows of the previous request stay until the next ones arrive, but their count is not that of the new search.
+  const isCurrent = loaded === wanted;
   // A shared link may ask for an order that the list has become too long for.
   useEffect(() => void (data === undefined && error?.status === 400 && setSort('')), [error]);
   if (data === undefined) return <Pending error={error} />;
@@ -223,18 +235,18 @@ export function PagedTable<Row>({
         <div class="toolbar">
           <Search label={`Search ${noun}`} />
           <span class="muted grow">
-            {data.more && 'At least '}
-            {count(data.total)} {search ? 'found' : 'in total'}
+            {!isCurrent && !error && 'Loading…'}
+            {isCurrent && `${data.more ? 'At least ' : ''}${count(data.total)} ${search ? 'found' : 'in total'}`}
           </span>
           {tools}
         </div>
         <Rows
           rows={data.items}
           sorting={[sort, setSort]}
-          empty={search ? <Empty title={`No ${noun} match “${search}”`} /> : empty}
+          empty={isCurrent && (search ? <Empty title={`No ${noun} match “${search}”`} /> : empty)}
           {...table}
         />
-        <Pager offset={offset} total={data.total} onChange={setOffset} />
+        <Pager offset={offset} total={data.total} more={data.more} onChange={setOffset} />
       </Card>
     </>
   );

@@ -1,14 +1,11 @@
 /** The message browser: seek, search, decode and download. */
 import { useState } from 'preact/hooks';
-import type { MessageJson } from '../../admin/messages/json.ts';
 import { path, withQuery } from '../api.ts';
 import { Select, TimeInput } from '../components/field.tsx';
-import { Card, Empty, Problem } from '../components/layout.tsx';
-import { type Column, Rows, Search } from '../components/table.tsx';
-import { count, plural, time } from '../format.ts';
+import { Card, Empty } from '../components/layout.tsx';
+import { Search } from '../components/table.tsx';
 import { useUrlState } from '../url-state.ts';
-import { CONTENT_COLUMNS, download, MessageDetail } from './content.tsx';
-import { useMessages } from './use-messages.ts';
+import { MessageResults } from './results.tsx';
 
 const STARTS = {
   newest: 'Newest first',
@@ -20,13 +17,6 @@ const STARTS = {
 /** The API merges at most this many partitions. */
 const MERGED_PARTITIONS_MAX = 256;
 const ALL = 'all';
-
-export const COLUMNS: readonly Column<MessageJson>[] = [
-  ['Time', ({ timestamp }) => time(timestamp)],
-  ['Partition', ({ partition }) => partition, 'number'],
-  ['Offset', ({ offset }) => count(offset), 'number'],
-  ...CONTENT_COLUMNS,
-];
 
 export function MessageBrowser({ topic, partitions, version }: { topic: string; partitions: number; version: number }) {
   const isMerged = partitions <= MERGED_PARTITIONS_MAX;
@@ -50,7 +40,6 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
     ...(at && start === 'offset' && { offset: at }),
     ...(at && start === 'timestamp' && { timestamp: Date.parse(at) }),
   });
-  const { items, scanned, more, busy, error, loadMore, stop } = useMessages(url, live, version + reloads);
   const position = {
     value: at,
     onChange: (event: Event) => setAt((event.target as HTMLInputElement).value),
@@ -66,58 +55,28 @@ export function MessageBrowser({ topic, partitions, version }: { topic: string; 
       </Empty>
     );
   return (
-    <>
-      <Problem error={error} />
-      <Card>
-        <div class="toolbar">
-          <Search label="Search key, value, headers" />
-          <Search label="Filter, such as $.temp > 30" name="filter" />
-          <Select aria-label="Partitions" options={choices} value={partition} onChange={setPartition} />
-          <Select
-            aria-label="Start"
-            options={STARTS}
-            value={start}
-            onChange={(chosen) => {
-              setAt('');
-              setStart(chosen);
-            }}
-          />
-          {start === 'offset' && <input type="number" min={0} aria-label="Offset" placeholder="Offset" {...position} />}
-          {start === 'timestamp' && <TimeInput label="Time" value={at} onChange={setAt} />}
-          <span class="grow" />
-          <button type="button" onClick={() => setReloads(reloads + 1)}>
-            Refresh
-          </button>
-          <button type="button" disabled={items.length === 0} onClick={() => download(topic, items)}>
-            Download {more || busy ? 'these ' : ''}
-            {count(items.length)}
-          </button>
-        </div>
-        <Rows
-          rows={items}
-          columns={COLUMNS}
-          rowKey={({ partition, offset }) => `${partition}:${offset}`}
-          detail={(message) => <MessageDetail message={message} traceable={message} />}
-          empty={!busy && !error && empty}
+    <Card>
+      <div class="toolbar">
+        <Search label="Search key, value, headers" />
+        <Search label="Filter, such as $.temp > 30" name="filter" />
+        <Select aria-label="Partitions" options={choices} value={partition} onChange={setPartition} />
+        <Select
+          aria-label="Start"
+          options={STARTS}
+          value={start}
+          onChange={(chosen) => {
+            setAt('');
+            setStart(chosen);
+          }}
         />
-        <footer>
-          <span role="status">
-            {busy && 'Reading… '}
-            {plural(items.length, 'message')}
-            {(search || filter) && ` found in ${count(scanned)}`}
-          </span>
-          {busy && !live && (
-            <button type="button" onClick={stop}>
-              Stop
-            </button>
-          )}
-          {!busy && more && !live && (
-            <button type="button" onClick={loadMore}>
-              Load more
-            </button>
-          )}
-        </footer>
-      </Card>
-    </>
+        {start === 'offset' && <input type="number" min={0} aria-label="Offset" placeholder="Offset" {...position} />}
+        {start === 'timestamp' && <TimeInput label="Time" value={at} onChange={setAt} />}
+        <span class="grow" />
+        <button type="button" onClick={() => setReloads(reloads + 1)}>
+          Refresh
+        </button>
+      </div>
+      <MessageResults url={url} live={live} version={version + reloads} empty={empty} />
+    </Card>
   );
 }

@@ -17,12 +17,6 @@ export type MessageContent = Pick<MessageJson, 'key' | 'keyEncoding' | 'value' |
 
 const SHOWN_CHARS_MAX = 200_000;
 
-/** Saves one JSON object per line. A blob holds such lines already. */
-export function download(name: string, items: readonly object[]): void {
-  const lines = items.map((item) => (item instanceof Blob ? item : `${JSON.stringify(item)}\n`));
-  saveFile(`${name}.jsonl`, new Blob(lines, { type: 'application/x-ndjson' }));
-}
-
 export function saveFile(name: string, content: Blob): void {
   const href = URL.createObjectURL(content);
   Object.assign(document.createElement('a'), { href, download: name }).click();
@@ -100,7 +94,7 @@ export function MessageDetail({ message, traceable }: { message: MessageContent;
           </span>
           {traceable && <SendAgain message={traceable} />}
           {traceable && <a href={traceLink(traceable)}>Trace</a>}
-          <button type="button" onClick={() => download('message', [message])}>
+          <button type="button" onClick={() => saveFile('message.jsonl', new Blob([`${JSON.stringify(message)}\n`]))}>
             Download message
           </button>
         </div>

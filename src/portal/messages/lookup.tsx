@@ -3,46 +3,9 @@
 import { useState } from 'preact/hooks';
 import { path, withQuery } from '../api.ts';
 import { TimeInput } from '../components/field.tsx';
-import { Card, Empty, Problem } from '../components/layout.tsx';
-import { Rows } from '../components/table.tsx';
-import { count, plural } from '../format.ts';
+import { Card, Empty } from '../components/layout.tsx';
 import { useUrlState } from '../url-state.ts';
-import { COLUMNS } from './browser.tsx';
-import { download, MessageDetail } from './content.tsx';
-import { useMessages } from './use-messages.ts';
-
-function Results({ topic, url, version }: { topic: string; url: string; version: number }) {
-  const { items, more, busy, error, loadMore, stop } = useMessages(url, false, version);
-  return (
-    <>
-      <Problem error={error} />
-      <Rows
-        rows={items}
-        columns={COLUMNS}
-        rowKey={({ partition, offset }) => `${partition}:${offset}`}
-        detail={(message) => <MessageDetail message={message} traceable={message} />}
-        empty={!busy && !error && <Empty title="No matching messages" />}
-      />
-      <footer>
-        <span role="status">
-          {busy && 'Searching… '}
-          {plural(items.length, 'message')}
-        </span>
-        {(busy || more) && (
-          <button type="button" onClick={busy ? stop : loadMore}>
-            {busy ? 'Stop' : 'Load more'}
-          </button>
-        )}
-        {items.length > 0 && (
-          <button type="button" onClick={() => download(topic, items)}>
-            Download {more || busy ? 'these ' : ''}
-            {count(items.length)}
-          </button>
-        )}
-      </footer>
-    </>
-  );
-}
+import { MessageResults } from './results.tsx';
 
 export function MessageLookup({ topic, indexed }: { topic: string; indexed: boolean }) {
   const [key, setKey] = useUrlState('key');
@@ -70,7 +33,7 @@ export function MessageLookup({ topic, indexed }: { topic: string; indexed: bool
         <button type="submit">Find</button>
       </form>
       {version > 0 || key || messageId || since || until ? (
-        <Results topic={topic} url={url} version={version} />
+        <MessageResults url={url} version={version} />
       ) : (
         <Empty title="Find messages by key, id or time" command={`callboard find ${topic} --key KEY`}>
           {indexed

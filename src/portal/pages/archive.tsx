@@ -1,14 +1,14 @@
 /** The archives, and the search within one. */
 
-import { useEffect, useState } from 'preact/hooks';
 import type { ArchivedJson, ArchiveJson } from '../../admin/routes/archive.ts';
 import { path, previewed, request, withQuery } from '../api.ts';
 import { Action } from '../components/action.tsx';
 import { TimeInput } from '../components/field.tsx';
-import { Card, Empty, EmptyList, Links, Page, Problem } from '../components/layout.tsx';
-import { type Column, PagedTable, Rows, Search } from '../components/table.tsx';
-import { bytes, count, plural, time } from '../format.ts';
-import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
+import { Card, EmptyList, Links, Page } from '../components/layout.tsx';
+import { type Column, PagedTable, Search } from '../components/table.tsx';
+import { bytes, time } from '../format.ts';
+import { MessageDetail } from '../messages/content.tsx';
+import { COLUMNS, MessageResults } from '../messages/results.tsx';
 import { useUrlState } from '../url-state.ts';
 
 export const ArchivesPage = () => (
@@ -47,60 +47,11 @@ const restore = ({ topic, partition, offset, timestamp }: ArchivedJson) => (
   />
 );
 
-const COLUMNS: readonly Column<ArchivedJson>[] = [
-  ['Time', ({ timestamp }) => time(timestamp), '', 'timestamp'],
-  ['Partition', ({ partition }) => partition, 'number', 'partition'],
-  ['Offset', ({ offset }) => count(offset), 'number', 'offset'],
-  ...CONTENT_COLUMNS,
+const ARCHIVED_COLUMNS: readonly Column<ArchivedJson>[] = [
+  ...COLUMNS,
   ['Consumed by', ({ consumedBy }) => <Links to="groups" names={consumedBy} />],
   ['', restore, 'actions'],
 ];
-
-interface Found {
-  items: ArchivedJson[];
-  cursor: string | null;
-}
-
-function Results({ topic, url }: { topic: string; url: string }) {
-  const [{ items, cursor }, setFound] = useState<Found>({ items: [], cursor: '' });
-  const [wanted, setWanted] = useState(1);
-  const [error, setError] = useState<Error>();
-  const busy = cursor !== null && items.length < wanted && !error;
-  useEffect(() => {
-    if (busy)
-      request<Found>('GET', withQuery(url, { cursor })).then(
-        (page) => setFound((before) => ({ ...page, items: [...before.items, ...page.items] })),
-        setError,
-      );
-  }, [url, cursor, busy]);
-  return (
-    <>
-      <Problem error={error} />
-      <Rows
-        rows={items}
-        columns={COLUMNS}
-        rowKey={({ partition, offset, timestamp }) => `${partition}:${offset}:${timestamp}`}
-        detail={(message) => <MessageDetail message={message} />}
-        empty={cursor === null && <Empty title="No matching messages" />}
-      />
-      <footer>
-        <span role="status">
-          {busy && 'Searching… '}
-          {plural(items.length, 'message')}
-        </span>
-        {cursor && !busy && (
-          <button type="button" onClick={() => setWanted(items.length + 1)}>
-            Load more
-          </button>
-        )}
-        <button type="button" disabled={items.length === 0} onClick={() => download(topic, items)}>
-          Download {cursor === null ? '' : 'these '}
-          {count(items.length)}
-        </button>
-      </footer>
-    </>
-  );
-}
 
 export function ArchivePage({ name }: { name: string }) {
   const [key] = useUrlState('key');
@@ -127,7 +78,11 @@ export function ArchivePage({ name }: { name: string }) {
           <Search label="Message id" name="messageId" /> from <TimeInput label="from" value={from} onChange={setFrom} />{' '}
           to <TimeInput label="to" value={to} onChange={setTo} />
         </div>
-        <Results key={url} topic={name} url={url} />
+        <MessageResults
+          url={url}
+          columns={ARCHIVED_COLUMNS}
+          detail={(message) => <MessageDetail message={message} />}
+        />
       </Card>
     </Page>
   );

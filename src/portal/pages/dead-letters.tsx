@@ -1,5 +1,5 @@
 /** The messages that a queue or group gave up on, by their cause. */
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { DeadLetterJson } from '../../admin/routes/dead-letters.ts';
 import type { DeadLetterCause, DeadLetterCauses } from '../../client/queue/dead-letters.ts';
 import { dryRun, path, request, useApi, withQuery } from '../api.ts';
@@ -7,7 +7,8 @@ import { Action, type Field, type Values } from '../components/action.tsx';
 import { Badge, Card, Empty, EmptyList, Facts, Links, Page, Pending, Problem } from '../components/layout.tsx';
 import { CursorPager, PagedTable, Rows, Search, Table } from '../components/table.tsx';
 import { count, optionalNumber, plural, time } from '../format.ts';
-import { CONTENT_COLUMNS, download, MessageDetail } from '../messages/content.tsx';
+import { CONTENT_COLUMNS, MessageDetail } from '../messages/content.tsx';
+import { Download } from '../messages/download.tsx';
 import { ResendDeadLetter, TARGET } from '../messages/send-again.tsx';
 import { splitHash, useUrlState } from '../url-state.ts';
 
@@ -38,45 +39,6 @@ function resolving(name: string, action: 'redrive' | 'discard', selection: objec
   };
 }
 
-/** Reads page after page. A download that is stopped or fails saves nothing, so that a file is always complete. */
-function Download({ name, selection, label }: Props & { label: string }) {
-  const [{ read, isBusy, error }, setStatus] = useState<{ read?: number; isBusy?: boolean; error?: Error }>({});
-  const running = useRef<AbortController | null>(null);
-  useEffect(() => () => running.current?.abort(), []);
-  async function readAll(signal: AbortSignal): Promise<void> {
-    const parts: Blob[] = [];
-    let total = 0;
-    for (let cursor: string | undefined = ''; cursor !== undefined; ) {
-      setStatus({ read: total, isBusy: true });
-      const url = withQuery(`${urlOf(name)}/messages`, { ...selection, cursor, limit: 1_000 });
-      const page: LetterPage = await request('GET', url, undefined, signal);
-      parts.push(new Blob(page.items.map((item) => `${JSON.stringify(item)}\n`)));
-      total += page.items.length;
-      cursor = page.cursor;
-    }
-    download(`${name}-dead-letters`, parts);
-    setStatus({ read: total });
-  }
-  function toggle(): void {
-    running.current?.abort();
-    if (isBusy) return;
-    running.current = new AbortController();
-    const { signal } = running.current;
-    readAll(signal).catch((error) => setStatus(signal.aborted ? {} : { error }));
-  }
-  return (
-    <>
-      <small role="status">
-        {error && `Nothing was saved: ${error.message}`}
-        {read !== undefined && `${isBusy ? 'Read' : 'Saved'} ${count(read)}`}
-      </small>
-      <button type="button" onClick={toggle}>
-        {isBusy ? 'Stop' : label}
-      </button>
-    </>
-  );
-}
-
 /** @param scope ends the labels of the buttons. */
 function Tools({ name, selection, scope }: Props & { scope: string }) {
   const { search, cause } = selection;
@@ -89,7 +51,7 @@ function Tools({ name, selection, scope }: Props & { scope: string }) {
   );
   return (
     <>
-      <Download key={`${search} ${cause}`} name={name} selection={selection} label={`Download${scope}`} />
+      <Download list={withQuery(`${urlOf(name)}/messages`, selection)} label={`Download${scope}`} />
       <Action label={`Discard${scope}`} kind="danger" confirm={name} {...resolving(name, 'discard', selection)}>
         {which} is resolved without being delivered again.
       </Action>

@@ -80,6 +80,8 @@ const API: Record<string, HttpRow> = {
   'POST /login': ['public', { body: { user: 'app', password: PASSWORD } }],
   'GET /login': [''],
   'DELETE /login': [''],
+  'POST /downloads': ['read topic t', { query: 'id=other&list=/topics/t/messages?search=absent' }],
+  'GET /downloads/:id': [''],
   'GET /logins': [ALTER],
   'GET /login/oidc': ['public'],
   'POST /login/oidc': ['public', { body: { returnTo: '' }, ...MISSING }],
