@@ -42,7 +42,8 @@ async function logOut(): Promise<void> {
 }
 
 function Sidebar({ caller, current }: { caller: Caller; current: string }) {
-  const firing = useApi<{ total: number }>(caller.seesCluster ? '/alerts?limit=1' : null, 5_000).data?.total ?? 0;
+  const { total: firing = 0, more } =
+    useApi<{ total: number; more: boolean }>(caller.seesCluster ? '/alerts?limit=1' : null, 5_000).data ?? {};
   const [open, setOpen] = useState(false);
   return (
     <aside class={open ? 'open' : undefined}>
@@ -50,7 +51,12 @@ function Sidebar({ caller, current }: { caller: Caller; current: string }) {
         Callboard
       </a>
       <button type="button" class="menu" aria-expanded={open} onClick={() => setOpen(!open)}>
-        {firing > 0 && <Badge tone="bad">{plural(firing, 'alert')}</Badge>}
+        {firing > 0 && (
+          <Badge tone="bad">
+            {more && '≥ '}
+            {plural(firing, 'alert')}
+          </Badge>
+        )}
         Menu
       </button>
       <nav aria-label="Main">
@@ -61,7 +67,7 @@ function Sidebar({ caller, current }: { caller: Caller; current: string }) {
               <a key={path} href={`#/${path}`} aria-current={path === current && 'page'} onClick={() => setOpen(false)}>
                 <Icon name={icon} />
                 {title}
-                {path === 'alerts' && firing > 0 && <Badge tone="bad">{firing}</Badge>}
+                {path === 'alerts' && firing > 0 && <Badge tone="bad">{more ? `≥ ${firing}` : firing}</Badge>}
               </a>
             ))}
           </div>

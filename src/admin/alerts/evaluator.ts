@@ -25,6 +25,11 @@ const FIRING_MAX = 200;
 const FIRING_PER_RULE_MAX = 50;
 const EVENTS_MAX = 300;
 
+/** Whether a limit has been reached, so that further alerts would be left out. */
+export const isAtLimit = (firing: readonly AlertEvent[]): boolean =>
+  firing.length >= FIRING_MAX ||
+  firing.some(({ rule }) => firing.filter((other) => other.rule === rule).length >= FIRING_PER_RULE_MAX);
+
 const keyOf = (rule: string, subject: string): string => `${rule}/${subject}`;
 
 export class AlertEvaluator {

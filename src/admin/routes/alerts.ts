@@ -1,6 +1,6 @@
 /** Firing alerts, their history and their rules. */
 import { Type } from '@sinclair/typebox';
-import type { AlertEvent } from '../alerts/evaluator.ts';
+import { type AlertEvent, isAtLimit } from '../alerts/evaluator.ts';
 import { DEFAULT_RULES, MEASURES, type Measure, sectionOfAlert } from '../alerts/rules.ts';
 import { type Api, flag, oneOf } from '../api.ts';
 import { nullIfRefused } from '../broker.ts';
@@ -58,7 +58,11 @@ export function alertRoutes(api: Api): void {
   const measured = flag('Measure the present value of each, as valueNow.');
   api.get(
     '/alerts',
-    { summary: 'List the firing alerts', ...list, query: { ...PAGE, measured } },
+    {
+      summary: 'List the firing alerts; while more is true, further ones may be left out',
+      ...list,
+      query: { ...PAGE, measured },
+    },
     async ({ query }) => {
       const firing = await withMeasures((await alerts.state()).firing);
       const snapshot = query.measured && firing.length > 0 ? await sampler.snapshot().catch(nullIfRefused) : null;
@@ -70,7 +74,7 @@ export function alertRoutes(api: Api): void {
           valueNow: readings.get(alert.measure)?.values.get(alert.subject) ?? null,
         }),
       );
-      return page(items, query);
+      return { ...page(items, query), more: isAtLimit(firing) };
     },
   );
 

@@ -1,5 +1,6 @@
 /** `callboard audit`: prints the newest entries of the cluster's audit logs. */
 import type { Command } from 'commander';
+import type { ClusterAudit } from '../../admin/routes/audit.ts';
 import type { Client } from '../../client/client.ts';
 import type { CallOptions } from '../../client/network/call.ts';
 import type { AuditEntry, AuditSearch } from '../../requests/calls/access.ts';
@@ -27,8 +28,8 @@ export function auditCommand(context: CommandContext): Command {
     }));
     try {
       if (nodes.length <= 1) return { ...own, entries: own.entries.map((entry) => ({ ...entry, node })) };
-      const all = await callAdmin<{ items: AuditEntry[] }>(self, context, 'GET', '/audit', { limit });
-      return { ...all, entries: all.items.toReversed() };
+      const all = await callAdmin<ClusterAudit>(self, context, 'GET', '/audit', { limit });
+      return { ...all, entries: all.items.toReversed(), more: all.more || all.total > all.items.length };
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
       warn(`these are the entries of one node only: ${error.message}`);
@@ -45,7 +46,7 @@ export function auditCommand(context: CommandContext): Command {
     const find = (client: Client, limits: CallOptions) => client.access().searchAuditLog(search, limit, limits);
     const { entries, more, missing = [] } = await (search ? withTimedClient(self, context, find) : read(limit));
     for (const { node, reason } of missing) warn(`the entries of node ${node} are missing (${reason})`);
-    if (more && (search || entries.length < limit)) warn(`the list is cut after the newest ${entries.length} entries`);
+    if (more) warn(`the list is cut after the newest ${entries.length} entries`);
     const rows = entries.map(({ error = 'ok', details = '', action, ...entry }) => ({
       ...entry,
       operation: action === undefined ? entry.operation : `${entry.operation} (${action})`,

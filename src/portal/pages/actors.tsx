@@ -86,6 +86,7 @@ export function ActorsPage() {
   const [search] = useUrlState('search');
   if (data === undefined) return <Pending error={error} />;
   const shards = data.nodes.flatMap((node) => node.shards);
+  const listed = shards.flatMap(({ actors }) => actors).length;
   const roots = data.nodes.map((node) => ({
     name: `Node ${node.node}`,
     note: node.name,
@@ -110,6 +111,9 @@ export function ActorsPage() {
       <Card>
         <div class="toolbar">
           <Search label="Search actors" />
+          <span class="muted grow">
+            The search covers {count(listed)} of {count(actorCount(shards))} actors
+          </span>
         </div>
         <div class="scroll">
           <table class="tree">

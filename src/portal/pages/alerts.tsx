@@ -167,7 +167,8 @@ const EVENTS: readonly Column<ListedAlert>[] = [
 ];
 
 export function AlertsPage({ tab }: { tab: string }) {
-  const firing = useApi<{ items: ListedAlert[] }>('/alerts?limit=500&measured=true').data?.items;
+  const { items: firing, more } =
+    useApi<{ items: ListedAlert[]; more: boolean }>('/alerts?limit=500&measured=true').data ?? {};
   return (
     <Page
       title="Alerts"
@@ -187,7 +188,7 @@ export function AlertsPage({ tab }: { tab: string }) {
         </div>
       )}
       {firing?.[0] && (
-        <Card title="Firing">
+        <Card title={more ? `At least ${firing.length} firing; further alerts are left out` : 'Firing'}>
           <Table rows={firing} rowKey={({ id }) => id} columns={EVENTS} />
         </Card>
       )}

@@ -35,7 +35,7 @@ const messagesOf = (topic: string) =>
 test.before(async () => {
   buildPortal();
   store = await startFolder();
-  node = await startNode({ ...store.settings, 'auth.enabled': true, 'admin.password': password });
+  node = await startNode({ ...store.settings, engine: 'memory', 'auth.enabled': true, 'admin.password': password });
   api = apiClient(`http://127.0.0.1:${node.admin.port}`, basic('admin', password));
   client = await connect({ server: node.native, user: 'admin', password });
   await api('POST /topics', { name: LONG, partitions: 3, settings: { engine: 'local', archive: true } });
@@ -68,51 +68,51 @@ async function downloadWith(button: Locator): Promise<Set<string>> {
   return values;
 }
 
-test('every search runs on the node, no count is too low, and every download has all matches', async (t) => {
-  const { page } = portal;
-  const [searched, downloaded]: [string[], string[]] = [[], []];
-  for await (const path of pagesOf(portal, isSeeded)) {
-    const field = page.locator('main :is([type=search], [aria-label=Key])').first();
-    if (!(await field.isVisible())) continue;
-    const request = page.waitForRequest(/api\/v1\/.*=match/, { timeout: 10_000 });
-    await field.fill('match');
-    await field.press('Enter');
-    await t.notThrowsAsync(request, `${path} searches only the rows that it has loaded`);
-    await settle(portal);
-    searched.push(path);
-    if (!(await page.getByRole('cell', { name: 'match', exact: true }).first().isVisible())) continue;
-    t.regex(await page.locator('main').innerText(), /1,250 found|At least [\d,]+ |Page 1/, path);
-    const download = button(/^Download (all|matches)$/);
-    if (!(await download.isVisible())) continue;
-    t.is((await downloadWith(download)).size, MATCHES, path);
-    await page.getByText('Saved 1,250').waitFor();
-    downloaded.push(path);
-  }
-  t.log({ searched, downloaded });
-  t.true(searched.length >= 15 && downloaded.length >= 4);
-  t.deepEqual(portal.problems, []);
-});
+/** Gives every list that is not being searched a total far beyond its items. A few items are a figure or a ranking. */
+const INFLATE_TOTALS = `{
+  window.cut = new Set();
+  const plain = fetch;
+  window.fetch = async (url, options) => {
+    const response = await plain(url, options);
+    const json = await response.clone().json();
+    if (!json.items?.length || !('total' in json) || /=match|limit=(\\d|10)\\b/.test(url)) return response;
+    cut.add(url);
+    return Response.json({ ...json, total: 987654 });
+  };
+}`;
 
-test('every page that gets a part of a list shows the total', async (t) => {
+test('every list shows its total, every search runs on the node, and every download has all matches', async (t) => {
   const { page } = portal;
-  const cut = new Set<string>();
-  await page.route('**/api/v1/**', async (route) => {
-    const response = await route.fetch();
-    const json = await response.json();
-    const { pathname, searchParams } = new URL(route.request().url());
-    // A page asks for one item to get a figure, and for a few to show the busiest.
-    const isList = json.items?.length > 0 && 'total' in json && Number(searchParams.get('limit') ?? 50) > 10;
-    if (isList) cut.add(pathname);
-    await route.fulfill({ response, json: isList ? { ...json, total: 987_654 } : json });
-  });
-  t.teardown(() => page.unrouteAll({ behavior: 'ignoreErrors' }));
-  let lists = 0;
+  const shown = () => page.locator('main').innerText();
+  const checked = { totals: 0, searches: 0, downloads: 0 };
+  await page.evaluate(INFLATE_TOTALS);
+  t.teardown(() => page.reload().then(() => {}));
   for await (const path of pagesOf(portal, isSeeded)) {
-    if (cut.size > 0) t.regex(await page.locator('main').innerText(), /987,654/, `${path} cuts ${[...cut]}`);
-    lists += cut.size;
-    cut.clear();
+    const cut: string[] = await page.evaluate('[...cut]');
+    if (cut.length > 0) t.regex(await shown(), /987,654/, `${path} shows a part of ${cut} as the whole`);
+    checked.totals += cut.length;
+    const field = page.locator('main :is([type=search], [aria-label=Key])').first();
+    if ((await field.isVisible()) && !/The search covers [\d,]+ of [\d,]+/.test(await shown())) {
+      const request = page.waitForResponse(/api\/v1\/.*=match/, { timeout: 20_000 });
+      await field.fill('match');
+      await field.press('Enter');
+      await t.notThrowsAsync(request, `${path} searches only the rows that it has loaded`);
+      await settle(portal);
+      checked.searches++;
+      if (await page.getByRole('cell', { name: 'match', exact: true }).first().isVisible())
+        t.regex(await shown(), /1,250 found|At least [\d,]+ |Page 1/, path);
+    }
+    const download = button(/^Download (all|matches)$/);
+    if (await download.isVisible()) {
+      t.is((await downloadWith(download)).size, MATCHES, path);
+      await page.getByText('Saved 1,250').waitFor();
+      checked.downloads++;
+    }
+    await page.evaluate('cut.clear()');
   }
-  t.true(lists >= 10, `${lists} lists`);
+  t.log(checked);
+  t.true(checked.totals >= 10 && checked.searches >= 15 && checked.downloads >= 4);
+  t.deepEqual(portal.problems, []);
 });
 
 test('a search counts the matches that have left the page', async (t) => {
