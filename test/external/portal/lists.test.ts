@@ -116,12 +116,15 @@ test('every list shows its total, every search runs on the node, and every downl
 });
 
 test('a search counts the matches that have left the page', async (t) => {
+  // Larger pages save 23 clicks.
+  await portal.page.route(/limit=50$/, (route) => route.continue({ url: `${route.request().url()}0` }));
+  t.teardown(() => portal.page.unrouteAll());
   await portal.visit(`topics/${LONG}/messages?search=match`);
-  for (let loaded = 50; loaded < MATCHES; loaded += 50) {
-    await portal.page.getByText(`At least ${loaded.toLocaleString('en')} messages`).waitFor();
-    await button('Load more').dispatchEvent('click');
+  for (const loaded of ['500', '1,000']) {
+    await portal.page.getByText(`At least ${loaded} messages`).waitFor();
+    await portal.page.getByText('Load more').dispatchEvent('click');
   }
-  const status = portal.page.getByText(/^(At least )?1,250 messages found in 2,[45]\d\d; the last 1,000 are shown$/);
+  const status = portal.page.getByText('1,250 messages found in 2,500; the last 1,000 are shown', { exact: true });
   await t.notThrowsAsync(status.waitFor());
 });
 
@@ -132,7 +135,8 @@ test('the last of many scheduled messages is listed, found and moved', async (t)
     items.map(({ value }: { value: string }) => value),
     Array.from({ length: 100 }, (_, index) => `number ${2_400 + index}.`),
   );
-  await portal.visit('scheduled?search=number 2499.');
+  await portal.visit('scheduled');
+  await portal.page.getByRole('searchbox').fill('number 2499.');
   await portal.page.getByText('1 found', { exact: true }).waitFor();
   await button('Reschedule').click();
   await portal.page.getByLabel('Deliver in').fill('10min');
