@@ -19,6 +19,7 @@ export async function responseCheck(url: string): Promise<ResponseCheck> {
     const response =
       status >= 400 ? components.responses.Error : paths[documented]?.[method.toLowerCase()]?.responses[status];
     if (response === undefined) return [`${route}: status ${status} is not documented`];
+    if (response.content?.['*/*']) return [];
     const schema = response.content?.['application/json'].schema;
     if (schema === undefined) return body === null ? [] : [`${route}: the body is not documented`];
     if (ajv.validate(schema, body)) return [];
