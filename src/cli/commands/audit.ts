@@ -1,6 +1,5 @@
 /** `callboard audit`: prints the newest entries of the cluster's audit logs. */
 import type { Command } from 'commander';
-import type { ClusterAudit } from '../../admin/routes/audit.ts';
 import type { Client } from '../../client/client.ts';
 import type { CallOptions } from '../../client/network/call.ts';
 import type { AuditEntry, AuditSearch } from '../../requests/calls/access.ts';
@@ -12,6 +11,7 @@ import { table } from '../output.ts';
 import { parseCount } from '../parse.ts';
 
 type Listing = Partial<Omit<AuditSearch, 'entries'>> & { readonly entries: readonly AuditEntry[] };
+type AuditPage = Omit<AuditSearch, 'entries'> & { readonly items: readonly AuditEntry[]; readonly total: number };
 
 export function auditCommand(context: CommandContext): Command {
   const self = command('audit', 'Show the administrative changes made through any node.', [
@@ -28,7 +28,7 @@ export function auditCommand(context: CommandContext): Command {
     }));
     try {
       if (nodes.length <= 1) return { ...own, entries: own.entries.map((entry) => ({ ...entry, node })) };
-      const all = await callAdmin<ClusterAudit>(self, context, 'GET', '/audit', { limit });
+      const all = await callAdmin<AuditPage>(self, context, 'GET', '/audit', { limit });
       return { ...all, entries: all.items.toReversed(), more: all.more || all.total > all.items.length };
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
