@@ -21,7 +21,7 @@ export const READ_ONLY: readonly string[] = [
   ...['mirror status', 'mirror verify', 'mqtt retained list', 'mqtt session describe', 'mqtt session list'],
   ...['plugin list', 'queue counts', 'queue describe', 'queue list', 'queue messages', 'queue show', 'repeat list'],
   ...['scheduled list', 'status', 'topic describe', 'topic list', 'trace', 'undo list', 'user list'],
-  ...['POST /connectors/{}/test', 'POST /mirrors/{}/verify', 'POST /schemas/decode'],
+  ...['POST /connectors/{}/test', 'POST /downloads', 'POST /mirrors/{}/verify', 'POST /schemas/decode'],
   ...['POST /registry/compatibility/subjects/{}/versions/{}?', 'POST /registry/subjects/{}'],
 ];
 
