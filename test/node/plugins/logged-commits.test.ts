@@ -67,11 +67,12 @@ test('a full topic stops a commit before any part of it takes effect', async (t)
   const producer = client.producer({ deliveryTimeoutMs: 500 });
   await until(() => producer.send({ topic: 'full', value: 'filler' }).then(() => false, Boolean));
   const end = await endOf('full');
-  const reply = ask('c', { to: ['full'] });
-  await until(async () => (await admin.listPlugins())[0]?.stalled?.some((text) => text.includes('unconsumed')));
-  t.deepEqual([await stateOf('c'), await endOf('full')], [undefined, end]);
+  await t.throwsAsync(ask('asked', { to: ['full'] }), { message: /full: .*unconsumed/ });
+  await tally.send('c', { to: ['full'] });
+  await until(async () => (await tally.state('c'))?.retry?.error.includes('unconsumed'));
+  t.deepEqual([await stateOf('c'), await endOf('full')], [null, end]);
   await admin.alterTopic('full', { settings: { unconsumedBytesMax: -1 } });
-  t.is(await reply, 1);
+  await until(() => stateOf('c'));
   t.deepEqual([await stateOf('c'), await endOf('full')], [1, end + 1]);
 });
 
