@@ -31,6 +31,9 @@ async function readMetadata(client: Client): Promise<string> {
   return Buffer.from(bytes).toString();
 }
 
+/** The totals of a deleted app stay for 13 months, under its name and the time of its creation. */
+const APP_TOTALS = /gone\d-[\w-]+\/[\da-z]{8}\\*":/g;
+
 /** The names of deleted things in the text, each with what precedes it. */
 const namesIn = (text: string): string[] =>
   [...text.matchAll(/gone\d-[\w-]+/g)].map(({ index, 0: name }) => text.slice(Math.max(0, index - 40), index) + name);
@@ -65,7 +68,7 @@ test('memory, metadata and metric series are back where they were after every ki
     const { queues, indexes, groups } = chargesIn(metrics);
     return {
       charges: { queues, indexes, groups },
-      names: [...new Set(namesIn(JSON.stringify([metadata, [...metrics.keys()]])))],
+      names: [...new Set(namesIn(JSON.stringify([metadata.replace(APP_TOTALS, ''), [...metrics.keys()]])))],
     };
   }
 
